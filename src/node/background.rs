@@ -71,6 +71,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         every(broker, connection::SAMPLE_INTERVAL, look_after_clients),
         every(broker, MINUTE, Broker::log_refusal_counts),
         every(broker, MINUTE, |broker| broker.audit_log().end_interval()),
+        task::spawn(save_audit_entries(Arc::clone(broker))),
         every(broker, config.log_retention_check_interval, retain),
         every(broker, config.transactions.producer_id_expiration_check_interval, expire_producers),
         every(broker, config.replica_high_watermark_checkpoint_interval, |broker| {
@@ -216,6 +217,28 @@ async fn blocking(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'sta
     let done = task::spawn_blocking(move || work(&broker)).await;
     if let Err(err) = done {
         error!(%err, "a background task failed");
+    }
+}
+
+/// Restores the audit log's recent entries, and saves new ones as they come and at the stop.
+async fn save_audit_entries(broker: Arc<Broker>) {
+    let save = |broker: &Broker| {
+        if let Err(err) = broker.audit_log().save(broker.partitions().directories())
+            && broker.should_log_fault("audit file")
+        {
+            warn!(%err, "the recent entries of the audit log cannot be saved, and a restart may lose them");
+        }
+    };
+    let mut is_running = true;
+    loop {
+        tokio::select! {
+            () = blocking(&broker, save) => (),
+            () = broker.disks().next_hang() => (),
+        }
+        if !is_running {
+            return;
+        }
+        is_running = broker.until_stop(broker.audit_log().added()).await.is_some();
     }
 }
 

@@ -6,6 +6,7 @@
 
 pub(super) mod changes;
 mod outcomes;
+mod previous;
 
 use std::{collections::HashSet, mem, sync::Arc};
 
@@ -124,11 +125,13 @@ impl Attempt {
             let RequestedChange { resource_type, resource, .. } = requested;
             for (code, values) in codes.group(requested) {
                 if reported.insert((resource_type, resource, code, values.clone())) {
+                    let previous = requested.previous_of(&values);
                     let change = ResourceChange {
                         operation: &self.operation,
                         resource_type,
                         resource,
                         values: &values,
+                        previous: &previous,
                     };
                     recorder(&self.log, &self.caller, change, &self.outcome(change, code));
                 }

@@ -10,6 +10,7 @@
 //! .sordini_registration                 the broker epoch, and the topics that lose nothing in a power cut
 //! .sordini_journal_0, _1                the newest records of synced logs, from the first group commit to a clean shutdown
 //! .sordini_journal_0.kept-TIME          a journal that could not be replayed completely, for the operator
+//! .sordini_audit                        the broker's recent entries of the audit log, in one of its directories
 //! .sordini_ballast                      reserves space for the time when another program has filled the disk
 //! .sordini_zookeeper                    the cluster that the node has found by ZooKeeper
 //! recovery-point-offset-checkpoint      the offset below which each log is flushed
@@ -32,6 +33,7 @@
 //! `volume` has the state that the logs share, and `positions` has the checkpoints. `flusher` has the threads that sync, and `group_commit`
 //! has their journal. `call_counters` shows whether the disk hangs.
 
+mod audit;
 mod call_counters;
 mod deleted;
 mod flusher;

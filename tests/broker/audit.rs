@@ -1,6 +1,6 @@
 //! The audit log, as the JSON lines of real nodes and as the console's page.
 
-use std::{collections::BTreeSet, process::Command};
+use std::{collections::BTreeSet, fs, io::Write, net::SocketAddr, process::Command};
 
 use client::undelete::{UndeleteDecisions, UndeleteTopic};
 use kafka_protocol::messages::{
@@ -20,14 +20,15 @@ use serde_json::Value;
 
 use crate::{
     common::{
-        Client, TestBroker,
+        Client, TestBroker, batch,
         http::{CONSOLE, Http, REGISTRY},
         nodes::{BROKER, Nodes},
         topic_name,
-        wait::{until, until_equal},
+        wait::{until, until_equal, until_ok},
     },
     console::until_shown,
     rights::requests::{TOPIC, of_brokers},
+    tools::run,
 };
 
 /// An API whose name begins with one of these changes the cluster, unless only nodes send it.
@@ -238,6 +239,8 @@ fn a_reset_is_logged_and_the_commits_of_a_consumer_are_not() {
     let expected =
         [2, 0].map(|offset| format!("group billing: topic=orders, 0={offset} succeeded"));
     assert_eq!(changes(&nodes, 1, "OffsetCommit"), expected);
+    let resets = lines(&nodes, 1).into_iter().filter(|line| line["operation"] == "OffsetCommit");
+    assert_eq!(Vec::from_iter(resets.map(|line| text(&line["previous"]))), ["0=1", "0=9"]);
 }
 
 #[test]
@@ -254,14 +257,76 @@ fn the_console_shows_who_has_changed_a_setting_or_a_schema() {
 
     let console = broker.console();
     assert!(console.get("/topic/settings?name=orders").body.contains("/access/audit?q=orders"));
-    let setting = "User:ANONYMOUS test at 127.0.0.1 IncrementalAlterConfigs topic orders retention.ms=1000 succeeded";
+    let setting = "User:ANONYMOUS test at 127.0.0.1 IncrementalAlterConfigs topic orders retention.ms=1000 before: retention.ms=604800000 [default] succeeded";
     let page = until_shown(&console, "/access/audit?q=orders", setting);
+    assert!(!page.contains("orders-value"), "{page}");
+    let page = console.get("/access/audit?q=orders*").text();
     assert_eq!(
         page.matches("<deploy> at 127.0.0.1 RegisterSchema subject orders-value").count(),
         1,
         "{page}"
     );
     assert!(page.contains("DeleteSubject subject orders-key refused 40401"), "{page}");
+}
+
+#[test]
+fn a_lowered_retention_is_found_with_both_values_after_crashes() {
+    let mut nodes = lone_node();
+    let address = nodes.addresses(1)[0];
+    let mut client = Client::connect_from([127, 0, 0, 9].into(), address);
+    for topic in ["payments", "payments-archive"] {
+        client.create_topic_with(topic, 1, &[("retention.ms", "9000000")]);
+        client.configure(2, topic, &[("retention.ms", "1000")]);
+    }
+    let file = nodes.home(1).join("data/.sordini_audit");
+    let crash_after = |nodes: &mut Nodes, count: usize| {
+        let saved = || fs::read_to_string(&file).unwrap_or_default();
+        until_equal(|| saved().matches("IncrementalAlterConfigs").count(), count);
+        nodes.kill(1);
+        // The crash has torn an entry.
+        let mut opened = fs::File::options().append(true).open(&file).unwrap();
+        opened.write_all(b"\n{\"at_ms\":17").unwrap();
+        nodes.start_alone(1);
+    };
+    crash_after(&mut nodes, 2);
+    nodes.client(1).configure(2, "payments", &[("retention.ms", "500")]);
+    crash_after(&mut nodes, 3);
+
+    let both = [
+        "retention.ms=1000 after retention.ms=9000000",
+        "retention.ms=500 after retention.ms=1000",
+    ];
+    until_equal(|| search(address, "payments alter retention"), both.map(str::to_owned).to_vec());
+    assert_eq!(search(address, "127.0.0.9 alter payments"), both[..1]);
+}
+
+#[test]
+fn one_search_covers_all_brokers_without_the_purges_and_names_a_broker_that_is_away() {
+    let first = TestBroker::start_with_controller(&[CONSOLE]);
+    let mut second = first.join(&[]);
+    let purged = "app-words-repartition";
+    for topic in ["orders", purged] {
+        first.client().create_topic_on(topic, &[2]);
+        let mut client = second.client();
+        until(|| {
+            let response = client.produce(topic, 0, batch(&["a", "b", "c"]));
+            response.responses[0].partition_responses[0].error_code == 0
+        });
+        client.delete_records(topic, -1);
+    }
+    (0..5).for_each(|_| second.client().delete_records(purged, 3));
+    assert_eq!(search(first.address, "orders DeleteRecords"), ["0=3 after 0=0"]);
+    assert_eq!(search(first.address, &format!("{purged} DeleteRecords")), ["0=3 after 0=3"]);
+    let page = first.console().get("/access/audit").text();
+    assert_eq!(page.matches("DeleteRecords").count(), 1, "{page}");
+
+    second.stop();
+    until_ok(|| match run(&["cluster", "audit", "-b", &first.address.to_string()], "") {
+        (out, err, 1) if out.contains("CreateTopics") && err.contains("node 2 are missing") => {
+            Ok(())
+        }
+        other => Err(format!("{other:?}")),
+    });
 }
 
 #[test]
@@ -296,6 +361,17 @@ fn the_balancer_and_the_controller_name_themselves() {
         "/access/audit",
         "balancer AlterPartitionReassignments topic orders 0=[1]",
     );
+}
+
+/// The entries that `sordini cluster audit` finds, each as `values after previous`.
+fn search(address: SocketAddr, words: &str) -> Vec<String> {
+    let line = format!("cluster audit --json -b {address} {words}");
+    let (out, err, _) = run(&Vec::from_iter(line.split(' ')), "");
+    let entries: Vec<Value> = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}"));
+    entries
+        .iter()
+        .map(|it| format!("{} after {}", text(&it["values"]), text(&it["previous"])))
+        .collect()
 }
 
 fn json_nodes() -> Nodes {

@@ -3,8 +3,8 @@
 //! A name is a parameter of the query and never a part of the path, because browsers rewrite paths such as `/group/..`.
 
 mod access;
-mod audit;
-mod changes;
+pub(crate) mod audit;
+pub(crate) mod changes;
 mod clients;
 mod events;
 mod groups;

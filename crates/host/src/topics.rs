@@ -50,6 +50,7 @@ impl Host {
                     resource_type: "topic",
                     resource: &topic.name,
                     values: &audited_values(topic),
+                    previous: &[],
                 };
                 self.audit_log.record(caller, change, &outcome);
             }

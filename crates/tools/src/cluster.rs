@@ -1,9 +1,8 @@
 //! `sordini cluster`: the equivalent of `kafka-cluster.sh`.
 
+mod audit;
 mod decommission;
 mod health;
-
-use std::io::{self, IsTerminal};
 
 use clap::{Args, Subcommand};
 use client::{Client, refused};
@@ -46,6 +45,8 @@ enum ClusterSubcommand {
     },
     /// Print the findings of the console's overview. Exits with 0 only if the cluster is healthy
     Health(health::HealthOptions),
+    /// Search the recent administrative changes of all brokers, with their callers
+    Audit(audit::AuditOptions),
     /// Move all replicas off a broker, living or dead, so that it can be removed
     Decommission(decommission::DecommissionOptions),
     /// Forget a broker that will not come back
@@ -88,6 +89,7 @@ pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> T
             list_endpoints(&connection, include_fenced_brokers, console).await
         }
         ClusterSubcommand::Health(options) => health::run(options, console).await,
+        ClusterSubcommand::Audit(options) => audit::run(options, console).await,
         ClusterSubcommand::Decommission(options) => decommission::run(options, console).await,
         ClusterSubcommand::Unregister { connection, id, force } => {
             let mut client = connection.open("sordini-cluster", console).await?;
@@ -114,7 +116,7 @@ pub(super) async fn run(options: ClusterOptions, console: &mut ToolConsole) -> T
 
 /// Prompts for confirmation before a running broker is removed. A script cannot reply, so it only gets the warning.
 async fn confirm_unregister(client: &mut Client, id: i32, console: &mut ToolConsole) -> ToolResult {
-    let is_person = io::stdin().is_terminal() && io::stderr().is_terminal();
+    let is_person = console.is_interactive();
     // On a controller's listener, which lists no brokers, it stays unknown whether the broker runs.
     let unfenced = if client.uses_controllers() { None } else { brokers(false, client).await.ok() };
     let state = match unfenced.map(|all| all.iter().any(|it| it.broker_id.0 == id)) {
@@ -125,12 +127,7 @@ async fn confirm_unregister(client: &mut Client, id: i32, console: &mut ToolCons
     console.error(&format!(
         "Broker {id} {state}. Once it is unregistered, its replicas are offline. `sordini cluster decommission --id {id}` moves them away first."
     ));
-    if is_person {
-        console.error("Unregister it anyway? (y/n)");
-        if !console.read_yes()? {
-            return refuse("Nothing has been changed.");
-        }
-    }
+    console.confirm("Unregister it anyway?")?;
     client.begin_operation();
     Ok(())
 }

@@ -77,6 +77,7 @@ impl Drop for AuditedChange<'_> {
             resource_type: "subject",
             resource: &self.subject,
             values: &self.values,
+            previous: &[],
         };
         self.log.record(&self.caller, change, &self.outcome);
     }

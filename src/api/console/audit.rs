@@ -1,9 +1,7 @@
 //! The query for the recent entries of this broker's audit log.
 
-use console::reports::{
-    QueryError, QueryResult,
-    audit::{AuditEntry, AuditQuery},
-};
+use client::audit::AuditEntry;
+use console::reports::{QueryError, QueryResult, audit::AuditQuery};
 use security::acl::Operation;
 
 use super::QueryCall;

@@ -5,7 +5,7 @@
 
 pub(in crate::server) mod own_calls;
 
-use std::{fmt::Display, sync::Arc};
+use std::{collections::HashSet, fmt::Display, sync::Arc};
 
 use activity::connection::ConnectionActivity;
 use cluster::ResourceKind;
@@ -48,6 +48,8 @@ pub(in crate::server) struct RequestedChange {
     pub(super) key: ResultKey,
     /// The new values, each with its partition if it belongs to one. Such a value is logged with that partition's outcome.
     pub(super) values: Vec<(Option<i32>, Arc<str>)>,
+    /// The values that the change replaces, in the same form.
+    pub(super) previous: Vec<(Option<i32>, String)>,
     /// The change applies to partitions, so it is not logged if it names none.
     pub(super) needs_partitions: bool,
 }
@@ -106,7 +108,11 @@ pub(super) fn of(
             topics.collect()
         }
         RequestBody::Codec(req) if only_validates(req) => return None,
-        RequestBody::Codec(req) => of_codec(broker, ctx, req)?,
+        RequestBody::Codec(req) => {
+            let mut changes = of_codec(broker, ctx, req)?;
+            super::previous::add(broker, ctx, req, &mut changes);
+            changes
+        }
         _ => return None,
     };
     Some((format!("{api_key:?}"), changes))
@@ -338,20 +344,22 @@ pub(super) fn config_change(kind: i8, name: &StrBytes) -> RequestedChange {
 }
 
 fn setting(kind: i8, name: &str, operator: &str, value: Option<&str>) -> String {
-    let kind = match kind {
-        config_resource::BROKER_LOGGER => {
-            return format!(
-                "{}={}",
-                word(name),
-                value.and_then(LogLevel::parse).map_or("[hidden]", LogLevel::name)
-            );
-        }
-        config_resource::BROKER => ResourceKind::Broker,
-        config_resource::CLIENT_METRICS => ResourceKind::ClientMetrics,
-        config_resource::GROUP => ResourceKind::Group,
-        _ => ResourceKind::Topic,
+    let Some(kind) = stored_kind(kind) else {
+        let level = value.and_then(LogLevel::parse).map_or("[hidden]", LogLevel::name);
+        return format!("{}={level}", word(name));
     };
     audit::setting(kind, name, operator, value)
+}
+
+/// Returns the kind under which the cluster stores a resource's settings, or `None` for log levels, which it does not store.
+pub(super) fn stored_kind(kind: i8) -> Option<ResourceKind> {
+    match kind {
+        config_resource::BROKER_LOGGER => None,
+        config_resource::BROKER => Some(ResourceKind::Broker),
+        config_resource::CLIENT_METRICS => Some(ResourceKind::ClientMetrics),
+        config_resource::GROUP => Some(ResourceKind::Group),
+        _ => Some(ResourceKind::Topic),
+    }
 }
 
 fn quota(entry: &EntryData) -> RequestedChange {
@@ -439,6 +447,7 @@ impl RequestedChange {
             resource: resource.clone(),
             key,
             values: Vec::new(),
+            previous: Vec::new(),
             needs_partitions: false,
         }
     }
@@ -454,6 +463,14 @@ impl RequestedChange {
             .extend(values.map(|(index, value)| (Some(index), format!("{index}={value}").into())));
         self.needs_partitions = true;
         self
+    }
+
+    /// Returns the previous values that belong into one line with `values`, which may lack the partitions with another outcome.
+    pub(super) fn previous_of(&self, values: &[String]) -> Vec<String> {
+        let indexes = values.iter().filter_map(|it| it.split_once('=')?.0.parse().ok());
+        let indexes: HashSet<i32> = indexes.collect();
+        let own = self.previous.iter().filter(|(at, _)| at.is_none_or(|it| indexes.contains(&it)));
+        own.map(|(_, value)| value.clone()).collect()
     }
 
     /// Turns the change of a topic into that of a group's offsets in the topic.

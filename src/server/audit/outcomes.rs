@@ -49,7 +49,10 @@ impl ResponseCodes {
                 codes.add_all(it.responses.iter().map(|it| (ResultKey::TopicId(it.topic_id), it.error_code)));
                 codes.add_all(it.responses.iter().filter_map(|it| Some((name(it.name.as_ref()?), it.error_code))))
             },
-            DeleteRecordsResponse(it) => partitions!(&it.topics, name, partitions, partition_index),
+            DeleteRecordsResponse(it) => {
+                partitions!(&it.topics, name, partitions, partition_index);
+                set_start_offsets(it, changes)
+            },
             ElectLeadersResponse(it) => {
                 // Version 0 has no code for the whole request, so an empty response may be a refusal.
                 codes.whole = (0 < version || !it.replica_election_results.is_empty()).then_some(it.error_code);
@@ -160,6 +163,25 @@ fn add_elected(response: &ElectLeadersResponse, changes: &mut Vec<RequestedChang
         let partitions = topic.partition_result.iter().map(|it| (it.partition_id, &election));
         changes::topic(&topic.topic).partitions(partitions)
     }));
+}
+
+/// Replaces the requested offsets by the start offsets that have resulted. A request often has -1, which stands for the high watermark.
+fn set_start_offsets(response: &DeleteRecordsResponse, changes: &mut [RequestedChange]) {
+    let mut starts = HashMap::new();
+    for topic in &response.topics {
+        for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+            starts.insert((topic.name.as_str(), it.partition_index), it.low_watermark);
+        }
+    }
+    for RequestedChange { resource, values, .. } in changes {
+        for (partition, value) in values {
+            if let Some(index) = *partition
+                && let Some(start) = starts.get(&(resource.as_str(), index))
+            {
+                *value = format!("{index}={start}").into();
+            }
+        }
+    }
 }
 
 /// Replaces each filter by the ACLs that it has deleted, if there are any.

@@ -1,30 +1,52 @@
 //! The recent administrative changes of all brokers.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, sync::Arc};
 
+use client::audit::{AuditEntry, AuditOutcome, AuditSearchResult};
 use maud::{Html, html};
 use security::acl::Operation;
 
-use super::access;
+use super::{access, groups::MissingReports};
 use crate::{
+    Console,
     context::PageCx,
-    reports::audit::{AuditEntry, AuditOutcome, AuditQuery, ENTRIES_MAX},
+    node::{BrokerNode, ConsoleUser},
+    reports::audit::{AuditQuery, ENTRIES_MAX},
     ui::{self, Level, Page, PageResult, Table, fmt, link},
 };
 
+/// Returns the entries that the page shows for a search, for `sordini cluster audit`. The node need not serve a console.
+pub async fn search_audit(
+    node: Arc<dyn BrokerNode>,
+    user: ConsoleUser,
+    search: &str,
+) -> AuditSearchResult {
+    let (mut entries, missing) = gather(&PageCx::without_page(Console::new(node), user)).await;
+    entries.retain(|(_, entry)| entry.matches(search));
+    let missing = missing.into_iter().map(|(node, why)| (node, why.to_string()));
+    AuditSearchResult { entries, missing: missing.collect() }
+}
+
 pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     access::require(&cx, Operation::DESCRIBE_CONFIGS)?;
+    let (rows, missing) = gather(&cx).await;
+    let subtitle = html! {
+        "Each broker keeps up to " (fmt::count(ENTRIES_MAX as i64)) " changes. Older ones are in the nodes' logs, under "
+        code { "sordini::audit" } ". A search needs all its words, and takes names whole unless they end with " code { "*" }
+        ". Only a search shows the purges of Kafka Streams."
+    };
+    Ok(access::frame(&cx).subtitle(subtitle).missing(&missing).body(table(&cx, rows)))
+}
+
+/// Returns the entries of all brokers, newest first.
+async fn gather(cx: &PageCx) -> (Vec<(i32, AuditEntry)>, MissingReports) {
     let brokers = cx.query_all(&AuditQuery).await;
     let mut rows = Vec::new();
     for (node, entries) in brokers.reports {
         rows.extend(entries.into_iter().map(|entry| (node, entry)));
     }
     rows.sort_by_key(|(_, entry)| Reverse(entry.at_ms));
-    let subtitle = html! {
-        "Each broker remembers up to " (fmt::count(ENTRIES_MAX as i64)) " changes until it restarts. Older ones are in the nodes' logs, under "
-        code { "sordini::audit" } "."
-    };
-    Ok(access::frame(&cx).subtitle(subtitle).missing(&brokers.missing).body(table(&cx, rows)))
+    (rows, brokers.missing)
 }
 
 /// Renders a link to the changes of the resource `name`. It is empty if the user may not see them.
@@ -38,12 +60,7 @@ pub(super) fn link_to_changes(cx: &PageCx, name: &str) -> Html {
 
 fn table(cx: &PageCx, rows: Vec<(i32, AuditEntry)>) -> Html {
     Table::new(cx, "", rows)
-        .search(|(_, entry)| &entry.caller.principal)
-        .search(|(_, entry)| entry.caller.client_id.as_deref().unwrap_or_default())
-        .search(|(_, entry)| &entry.operation)
-        .search(|(_, entry)| &entry.resource)
-        .search(|(_, entry)| &entry.values)
-        .search(|(_, entry)| entry.outcome.name())
+        .search_by(|(_, entry), search| entry.matches(search))
         .column("Time", |(_, entry)| fmt::time(entry.at_ms))
         .sorted_by(|(_, entry)| entry.at_ms)
         .column("Caller", |(_, AuditEntry { caller, .. })| {
@@ -58,12 +75,18 @@ fn table(cx: &PageCx, rows: Vec<(i32, AuditEntry)>) -> Html {
         .column("Operation", |(_, entry)| entry.operation.clone())
         .sorted_by(|(_, entry)| entry.operation.clone())
         .column("Change", |(_, entry)| {
-            html! { .sentence { div { span.muted { (entry.resource_type) } " " (entry.resource) } .mono { (entry.values) } } }
+            html! {
+                .sentence {
+                    div { span.muted { (entry.resource_type) } " " (entry.resource) }
+                    .mono { (entry.values) }
+                    @if !entry.previous.is_empty() { .muted { "before: " span.mono { (entry.previous) } } }
+                }
+            }
         })
         .column("Outcome", |(_, entry)| outcome(&entry.outcome))
         .sorted_by(|(_, entry)| entry.outcome.name())
         .number("Node", |(node, _)| link::node(*node))
-        .empty(ui::empty(html! { "The brokers remember no changes." }, None))
+        .empty(ui::empty(html! { "The brokers keep no changes." }, None))
         .render()
 }
 

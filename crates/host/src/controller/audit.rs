@@ -77,6 +77,7 @@ impl ActiveController {
                 resource_type: "broker",
                 resource,
                 values: &[],
+                previous: &[],
             };
             self.audit_log.record(&caller, change, outcome);
         }
@@ -96,5 +97,5 @@ fn topic_change<'a>(
     resource: &'a str,
     values: &'a [String],
 ) -> ResourceChange<'a> {
-    ResourceChange { operation, resource_type: "topic", resource, values }
+    ResourceChange { operation, resource_type: "topic", resource, values, previous: &[] }
 }

@@ -1,4 +1,4 @@
-//! The audit log: a line for each administrative change, with its caller and its outcome. The console shows the latest entries.
+//! The audit log: a line for each administrative change, with its caller and its outcome. A broker also keeps the latest entries.
 //!
 //! - `server::audit` reports the changes of Kafka requests. The schema registry, the automatic creation of topics and the controller's
 //!   own tasks report theirs.
@@ -6,21 +6,23 @@
 //! - Every text is a quoted field, so a client cannot forge a field or a line. Error messages are not logged, because they may quote a
 //!   secret.
 
+mod file;
 mod recent;
 mod refusal_limit;
 
 use std::net::IpAddr;
 
+use client::audit::AuditEntry;
+pub use client::audit::{AuditCaller, AuditOutcome};
 use cluster::ResourceKind;
 use config::Config;
-use console::reports::audit::AuditEntry;
-pub use console::reports::audit::{AuditCaller, AuditOutcome};
 use network::clock;
 use parking_lot::Mutex;
 use protocol::error::ErrorCode;
+use tokio::sync::Notify;
 use tracing::info;
 
-use self::{recent::RecentEntries, refusal_limit::RefusalLimit};
+use self::{file::AuditFile, recent::RecentEntries, refusal_limit::RefusalLimit};
 use super::Context;
 
 const LOG: &str = "sordini::audit";
@@ -35,6 +37,9 @@ const VALUES_MAX: usize = 2048;
 pub struct AuditLog {
     recent: Mutex<RecentEntries>,
     refusal_limit: Mutex<RefusalLimit>,
+    /// The state of the file, or `None` until it has been read. Only [`Self::save`] takes the lock.
+    file: Mutex<Option<AuditFile>>,
+    has_unsaved: Notify,
 }
 
 /// An operation on one resource.
@@ -45,6 +50,8 @@ pub struct ResourceChange<'a> {
     pub resource: &'a str,
     /// The new values, without secrets.
     pub values: &'a [String],
+    /// The values that the change replaces, without secrets.
+    pub previous: &'a [String],
 }
 
 impl AuditLog {
@@ -57,6 +64,7 @@ impl AuditLog {
             write(&entry);
             self.recent.lock().push(entry);
         }
+        self.has_unsaved.notify_one();
     }
 
     /// Keeps a change for the console that another node has logged.
@@ -64,10 +72,19 @@ impl AuditLog {
         for entry in entries(caller, change, outcome, clock::now()) {
             self.recent.lock().push(entry);
         }
+        self.has_unsaved.notify_one();
     }
 
+    /// Returns the entries that are kept, newest first.
     pub fn recent(&self) -> Vec<AuditEntry> {
-        self.recent.lock().to_vec()
+        let mut entries = self.recent.lock().since(0);
+        entries.reverse();
+        entries
+    }
+
+    /// Returns when an entry may have been added since the last call.
+    pub async fn added(&self) {
+        self.has_unsaved.notified().await;
     }
 
     /// Logs how many refusals were left out, and admits new ones. The node calls this once a minute.
@@ -180,32 +197,38 @@ fn entries(
     outcome: &AuditOutcome,
     now: i64,
 ) -> Vec<AuditEntry> {
-    let is_refused = matches!(outcome, AuditOutcome::Refused(_));
-    let mut lines = Vec::new();
-    let mut line = String::new();
-    for value in change.values {
-        if is_refused && TEXT_MAX < line.len() {
-            break;
+    let (values, previous) = match outcome {
+        AuditOutcome::Refused(_) => {
+            (Vec::from_iter(lines(change.values).next().map(|it| cut(&it, TEXT_MAX))), Vec::new())
         }
-        if VALUES_MAX <= line.len() {
-            lines.push(std::mem::take(&mut line));
-        }
-        if !line.is_empty() {
-            line.push_str(", ");
-        }
-        line.push_str(&cut(value, VALUES_MAX));
-    }
-    lines.push(if is_refused { cut(&line, TEXT_MAX) } else { line });
-    let entry = |values| AuditEntry {
+        _ => (lines(change.values).collect(), Vec::from_iter(lines(change.previous))),
+    };
+    let entry = |at: usize| AuditEntry {
         at_ms: now,
         caller: caller.clone(),
         operation: change.operation.to_owned(),
         resource_type: change.resource_type.to_owned(),
         resource: cut(change.resource, TEXT_MAX),
-        values,
+        values: values.get(at).cloned().unwrap_or_default(),
+        previous: previous.get(at).cloned().unwrap_or_default(),
         outcome: outcome.clone(),
     };
-    lines.into_iter().map(entry).collect()
+    (0..values.len().max(previous.len()).max(1)).map(entry).collect()
+}
+
+/// Joins values to lines of about [`VALUES_MAX`] bytes.
+fn lines(values: &[String]) -> impl Iterator<Item = String> {
+    let mut values = values.iter();
+    std::iter::from_fn(move || {
+        let mut line = cut(values.next()?, VALUES_MAX);
+        while line.len() < VALUES_MAX
+            && let Some(value) = values.next()
+        {
+            line.push_str(", ");
+            line.push_str(&cut(value, VALUES_MAX));
+        }
+        Some(line)
+    })
 }
 
 fn write(entry: &AuditEntry) {
@@ -218,6 +241,7 @@ fn write(entry: &AuditEntry) {
         resource_type = entry.resource_type,
         resource = entry.resource,
         values = entry.values,
+        previous = Some(&*entry.previous).filter(|it| !it.is_empty()),
         outcome = entry.outcome.name(),
         error = entry.outcome.error(),
         "administrative change"
@@ -229,8 +253,13 @@ mod tests {
     use super::*;
 
     fn lines(values: &[String], outcome: &AuditOutcome) -> Vec<String> {
-        let change =
-            ResourceChange { operation: "A", resource_type: "topic", resource: "t", values };
+        let change = ResourceChange {
+            operation: "A",
+            resource_type: "topic",
+            resource: "t",
+            values,
+            previous: &[],
+        };
         let entries = entries(&component("test"), change, outcome, 0);
         entries.into_iter().map(|entry| entry.values).collect()
     }

@@ -3,6 +3,7 @@
 use balancer::status::BalancerCall;
 use client::{
     balancing::CallBalancer,
+    credentials::{ExportCredentials, ImportCredential},
     mirrors::{
         BOOTSTRAP_SERVERS, CreateMirror, DeleteMirror, GROUPS_EXCLUDE, GROUPS_INCLUDE, SOURCE_KEYS,
         StartMirror, StopMirror,
@@ -12,7 +13,7 @@ use client::{
 use host::request::audit::pair;
 use storage::properties::encode_uuid;
 
-use super::{RequestedChange, cluster, node, topic};
+use super::{RequestedChange, cluster, mechanism, node, topic};
 
 /// The name of a call's operation in the audit log, and its changes.
 pub(in crate::server) type AuditedCall = (&'static str, Vec<RequestedChange>);
@@ -53,7 +54,8 @@ pub(in crate::server) fn create_mirror(call: CreateMirror) -> AuditedCall {
 
 pub(in crate::server) fn start_mirror(call: StartMirror) -> AuditedCall {
     let change = mirror(call.mirror).values([pair("topics", &call.topics)]);
-    ("StartMirror", vec![change.values(call.exclude.map(|it| pair("exclude", &it)))])
+    let change = change.values(call.exclude.map(|it| pair("exclude", &it)));
+    ("StartMirror", vec![change.values(call.takes_over.then(|| pair("take-over", "true")))])
 }
 
 pub(in crate::server) fn stop_mirror(call: StopMirror) -> AuditedCall {
@@ -62,6 +64,18 @@ pub(in crate::server) fn stop_mirror(call: StopMirror) -> AuditedCall {
 
 pub(in crate::server) fn delete_mirror(call: DeleteMirror) -> AuditedCall {
     ("DeleteMirror", vec![mirror(call.mirror)])
+}
+
+/// The export changes nothing, but it hands out secrets.
+pub(in crate::server) fn export_credentials(call: ExportCredentials) -> AuditedCall {
+    let user = |name: String| RequestedChange::new("user", &name.into());
+    ("ExportCredentials", call.users.into_iter().map(user).collect())
+}
+
+pub(in crate::server) fn import_credential(call: ImportCredential) -> AuditedCall {
+    let value = format!("set {}", mechanism(call.credential.mechanism));
+    let change = RequestedChange::new("user", &call.credential.user.into()).values([value]);
+    ("ImportCredential", vec![change])
 }
 
 fn mirror(name: String) -> RequestedChange {
