@@ -14,6 +14,7 @@ mod inspect;
 mod kafka;
 mod records;
 mod refusals;
+mod settings;
 mod status;
 mod telemetry;
 mod topics;
@@ -80,6 +81,7 @@ pub(crate) async fn handle(
             reports::status::StatusQuery => status::handle,
             reports::status::HungDirectoriesQuery => status::hung_directories,
             reports::status::ScrubsQuery => status::scrubs,
+            reports::status::SharedSettingsQuery => settings::handle,
             reports::telemetry::TelemetryQuery => telemetry::handle,
             reports::topics::TopicCheckQuery => topics::check,
             reports::telemetry::TelemetrySummaryQuery => telemetry::summaries,

@@ -28,6 +28,8 @@ use crate::broker::{
 pub(crate) struct Authenticator {
     broker: Arc<Broker>,
     listener: String,
+    /// The client id in the events of failures. It tells a person at the console from an application.
+    client_id: Option<&'static str>,
     /// The SASL settings from the start: a Kafka listener that is removed later must not leave this one open.
     sasl: Option<Arc<Sasl>>,
     verifier: Arc<PasswordVerifier>,
@@ -39,12 +41,17 @@ pub(crate) struct Authenticator {
 pub(crate) struct Unauthenticated;
 
 impl Authenticator {
-    pub(crate) fn new(broker: &Arc<Broker>, listener: &HttpListener) -> Self {
+    pub(crate) fn new(
+        broker: &Arc<Broker>,
+        listener: &HttpListener,
+        client_id: Option<&'static str>,
+    ) -> Self {
         let listener = listener.security.name.clone();
         Self {
             broker: Arc::clone(broker),
             sasl: broker.fixed_config().sasl.get(&listener).cloned(),
             listener,
+            client_id,
             verifier: Arc::default(),
             deriving: Arc::new(Semaphore::new(1)),
         }
@@ -74,6 +81,7 @@ impl Authenticator {
         self.broker.metrics().listener(listener).count_failed_authentication(None);
         let activity =
             ConnectionActivity::new(&self.broker.services.events, peer, &listener.as_str().into());
+        activity.set_client_id(self.client_id);
         activity.record_failed_authentication("HTTP", &why);
         if self.broker.should_log(peer.ip(), &why) {
             info!(%peer, listener, "the authentication of an HTTP request has failed: {why}");

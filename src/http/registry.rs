@@ -61,7 +61,7 @@ pub(crate) fn routes(broker: &Arc<Broker>, listener: &HttpListener) -> Router {
         broker: Arc::clone(broker),
         listener: listener.security.name.as_str().into(),
         hosts: AllowedHosts::new(broker.fixed_config(), listener).with_private_names(),
-        authenticator: Authenticator::new(broker, listener),
+        authenticator: Authenticator::new(broker, listener, None),
         large_responses: Arc::new(Semaphore::new(LARGE_RESPONSES_MAX)),
     };
     Router::new().fallback(handle).with_state(Arc::new(service))

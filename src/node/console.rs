@@ -9,7 +9,7 @@ use security::http::HttpCredentials;
 use crate::{broker::Broker, http::authentication::Authenticator, server::ConsoleNode};
 
 pub(super) fn node(broker: &Arc<Broker>, listener: &HttpListener) -> ConsoleNode {
-    let authenticator = Arc::new(Authenticator::new(broker, listener));
+    let authenticator = Arc::new(Authenticator::new(broker, listener, Some(console::CLIENT_ID)));
     ConsoleNode::new(
         broker,
         listener.clone(),

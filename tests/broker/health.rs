@@ -11,7 +11,11 @@ use serde_json::{Value, json};
 
 use crate::{
     common::{
-        CONTROLLER, TestBroker, http::CONSOLE, nodes::store, ports::free_address, roomy::roomy_dir,
+        CONTROLLER, TestBroker,
+        http::CONSOLE,
+        nodes::{Nodes, store},
+        ports::free_address,
+        roomy::roomy_dir,
         wait::until_ok,
     },
     console::until_shown,
@@ -41,6 +45,55 @@ fn the_command_says_what_the_overview_says() {
     let (out, _, code) = run(&["cluster", "health", "-b", &first.address.to_string()], "");
     assert!(code == 3 && out.starts_with("Status: unhealthy\nBrokers: 1 of 2\n"), "{out}");
     assert!(out.contains(sentence), "{out}");
+}
+
+#[test]
+fn the_findings_on_killed_nodes_say_what_clients_notice_and_what_to_do() {
+    let mut nodes = Nodes::new();
+    nodes.start_all();
+    nodes.create("orders", 1);
+    let address = nodes.addresses(1)[0];
+    let until_found = |cause: &str, effect: &str, action: &str| {
+        until_ok(|| {
+            let (_, report) = health(address, "--ignore-clients");
+            let has = |it: &Value, key: &str, part: &str| {
+                it[key].as_str().is_some_and(|text| text.contains(part))
+            };
+            let mut findings = report["findings"].as_array().unwrap().iter();
+            let is_found = findings.any(|it| {
+                has(it, "message", cause) && has(it, "effect", effect) && has(it, "action", action)
+            });
+            is_found.ok_or(format!("{cause}: {report}"))
+        });
+    };
+    nodes.kill(3);
+    until_found("Node 3 is away", "", "`sordini cluster decommission --id 3`");
+    until_found("under-replicated: ", "Reads and writes go on", "--under-replicated-partitions`");
+    nodes.kill(2);
+    until_found("controller", "Reads and writes fail", "Start the controllers that are down");
+    let (out, _, _) = run(&["cluster", "health", "-b", &address.to_string()], "");
+    assert!(out.contains("\n  Effect: ") && out.contains("\n  What to do: "), "{out}");
+}
+
+#[test]
+fn settings_that_differ_between_nodes_are_named_and_stop_no_rolling_restart() {
+    let own =
+        [("log.retention.hours", "1"), ("log.segment.bytes", "2097152"), ("num.io.threads", "3")];
+    let first = start(&[&CONTROLLER[..], &own].concat());
+    let properties = first.properties_of_second();
+    let mut properties = Vec::from_iter(properties.iter().map(|(key, value)| (*key, &**value)));
+    properties.extend([("log.retention.ms", "3600000"), ("offsets.retention.minutes", "5")]);
+    let second = start(&properties);
+    let (code, report) = health(second.address, "--wait");
+    let messages = report["findings"].as_array().unwrap().iter();
+    let messages = messages.map(|it| it["message"].as_str().unwrap());
+    let differences = Vec::from_iter(messages.filter(|it| it.contains("differs between nodes")));
+    assert!(code == 0 && differences.len() == 2, "{report}");
+    assert_eq!(
+        differences[0],
+        "The setting log.segment.bytes differs between nodes: it is 1073741824 on node 2, and 2097152 on node 1."
+    );
+    assert!(differences[1].contains("offsets.retention.minutes"), "{report}");
 }
 
 #[test]
@@ -120,7 +173,7 @@ fn start(properties: &[(&str, &str)]) -> TestBroker {
 }
 
 /// The exit code and the JSON document.
-fn health(address: SocketAddr, options: &str) -> (i32, Value) {
+pub(crate) fn health(address: SocketAddr, options: &str) -> (i32, Value) {
     let line = format!("cluster health --json -b {address} {options}");
     let (out, err, code) = run(&Vec::from_iter(line.split_whitespace()), "");
     (code, out.parse().unwrap_or_else(|_| panic!("{out}{err}")))

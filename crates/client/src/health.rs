@@ -15,7 +15,7 @@ own_calls! {
 #[serde(rename_all = "snake_case")]
 pub enum HealthScope {
     Everything,
-    /// The report covers nodes and topics, but no groups, transactions or refused clients.
+    /// The report covers nodes and topics, but no groups, transactions, refused clients or mirrors.
     WithoutClients,
 }
 
@@ -44,6 +44,12 @@ pub struct HealthFinding {
     /// The level is `critical`, `warning`, `unknown`, `info` or `good`.
     pub level: String,
     pub message: String,
+    /// The trouble as clients notice it.
+    #[serde(default)]
+    pub effect: Option<String>,
+    /// The operator's next step.
+    #[serde(default)]
+    pub action: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -59,7 +65,12 @@ pub struct ClusterCounts {
 impl HealthReport {
     /// Returns the report on a cluster that could not be examined.
     pub fn unknown(why: impl Into<String>) -> Self {
-        let finding = HealthFinding { level: "unknown".to_owned(), message: why.into() };
+        let finding = HealthFinding {
+            level: "unknown".to_owned(),
+            message: why.into(),
+            effect: None,
+            action: None,
+        };
         Self { status: HealthStatus::Unknown, findings: vec![finding], counts: None }
     }
 }

@@ -22,9 +22,9 @@ pub async fn report(
     let overview = Overview::gather(&cx, scope).await;
     let counts = Some(overview.counts(&cx));
     let is_stopping = overview.survey.brokers.values().any(|it| it.is_stopping);
-    let mut findings = overview.findings;
-    if !overview.missing_permissions.is_empty() {
-        let missing = overview.missing_permissions.join(", ");
+    let missing = overview.missing_permissions.join(", ");
+    let mut findings = overview.all_findings();
+    if !missing.is_empty() {
         let sentence =
             sentence! { "Not everything was checked. This needs DESCRIBE on " (missing) "." };
         findings.push(Finding { level: Level::Unknown, sentence });
@@ -40,6 +40,8 @@ pub async fn report(
     let findings = findings.into_iter().map(|it| HealthFinding {
         level: it.level.name().to_owned(),
         message: it.sentence.to_text().trim().to_owned(),
+        effect: it.sentence.advice().map(|(effect, _)| effect.to_text()),
+        action: it.sentence.advice().map(|(_, action)| action.to_text()),
     });
     HealthReport { status, findings: findings.collect(), counts }
 }

@@ -48,7 +48,7 @@ macro_rules! queries {
 }
 
 queries! {
-    "recent-changes": audit::AuditQuery => Vec<audit::AuditEntry>,
+    "recent-changes": audit::AuditQuery => Vec<client::audit::AuditEntry>,
     "connections": connections::ConnectionsQuery => connections::ConnectionReport,
     "events": events::EventsQuery => Vec<events::Event>,
     "groups": groups::GroupsQuery => groups::GroupList,
@@ -71,6 +71,7 @@ queries! {
     "hung-directories": status::HungDirectoriesQuery => Vec<String>,
     "address-warnings": status::AddressWarningsQuery => Vec<String>,
     "scrubs": status::ScrubsQuery => Vec<client::scrub::ScrubStatus>,
+    "shared-settings": status::SharedSettingsQuery => std::collections::BTreeMap<String, String>,
     "status": status::StatusQuery => status::NodeStatus,
     "telemetry-summaries": telemetry::TelemetrySummaryQuery => telemetry::TelemetryByClient,
     "telemetry": telemetry::TelemetryQuery => telemetry::TelemetryReport,

@@ -148,6 +148,28 @@ fn a_failed_authentication_is_shown_with_its_reason() {
 }
 
 #[test]
+fn a_mistyped_password_is_a_remark_and_only_an_application_that_keeps_failing_is_trouble() {
+    let broker = start_guarded();
+    let until_level = |mechanism: &str, level: &str| {
+        until_ok(|| {
+            let (_, report) = crate::health::health(broker.address, "");
+            let mut findings = report["findings"].as_array().unwrap().iter();
+            let found = findings.find(|it| it["message"].as_str().unwrap().contains(mechanism));
+            found.is_some_and(|it| it["level"] == level).ok_or(format!("{mechanism}: {report}"))
+        });
+    };
+    for _ in 0..3 {
+        broker.console().call("POST", "/login", "user=root&password=mistyped");
+    }
+    until_level("by HTTP", "info");
+    connect_alice(&broker, "wrong");
+    until_level("by PLAIN", "info");
+    connect_alice(&broker, "wrong");
+    connect_alice(&broker, "wrong");
+    until_level("by PLAIN", "critical");
+}
+
+#[test]
 fn each_page_needs_its_permission() {
     let broker = start_guarded();
     let mut admin = broker.client();

@@ -33,6 +33,7 @@ use crate::{
         produce_request, topic_name,
         wait::until_ok,
     },
+    health::health,
     registry::{cluster::until, security::SASL},
 };
 
@@ -179,6 +180,57 @@ fn commit_first(client: &mut Client, group: &str, count: i32) {
     });
 }
 
+/// A new consumer joins, fetches the offsets of these partitions of `orders`, and leaves.
+fn start_and_crash(broker: &TestBroker, group: &'static str, indexes: &[i32]) {
+    let mut consumer = broker.client();
+    heartbeat(&mut consumer, group, 0);
+    let topic = OffsetFetchRequestTopic::default()
+        .with_name(topic_name("orders"))
+        .with_partition_indexes(indexes.to_vec());
+    let request = OffsetFetchRequest::default().with_group_id(GroupId(group.into()));
+    consumer.call(7, &request.with_topics(Some(vec![topic])));
+    heartbeat(&mut consumer, group, -1);
+}
+
+#[test]
+fn no_record_is_blamed_for_a_crash_loop_while_several_may_be_the_cause() {
+    let (broker, mut client) = start();
+    grow_orders(&mut client, 2);
+    client.produce("orders", 0, batch(&["x"; 300]));
+    client.produce("orders", 1, batch(&["y"; 500]));
+    start_and_crash(&broker, "billing", &[0, 1]);
+    consume_to(&mut client, "billing", 215);
+    heartbeat(&mut client, "billing", -1);
+    (0..3).for_each(|_| start_and_crash(&broker, "billing", &[0, 1]));
+    let root = console_of(&broker, "root");
+    let text = until_shown(&root, "/group?id=billing", "Consumers have started");
+    assert!(text.contains("record 215 of orders-0, record 0 of orders-1"), "{text}");
+    assert!(!text.contains("Skip this record"), "{text}");
+}
+
+#[test]
+fn the_lag_of_a_group_includes_the_partitions_that_it_has_never_committed_in() {
+    let (broker, mut client) = start();
+    grow_orders(&mut client, 2);
+    client.produce("orders", 1, batch(&["x"; 5000]));
+    commit_first(&mut client, "billing", 1);
+    let sentence = "is 5,003 records behind, 5,000 of them in partitions without a commit";
+    check_everywhere(&console_of(&broker, "root"), "billing", "no members", sentence);
+    let (_, report) = health(broker.address, "");
+    assert!(report.to_string().contains(sentence), "{report}");
+}
+
+#[test]
+fn the_json_of_the_health_check_has_all_findings_and_the_overview_the_first() {
+    let (broker, mut client) = start();
+    (0..25).for_each(|number| commit_first(&mut client, &format!("stopped-{number}"), 1));
+    until_ok(|| {
+        let report = health(broker.address, "").1.to_string();
+        (report.matches("The group has no members").count() == 25).ok_or(report)
+    });
+    until_shown(&console_of(&broker, "root"), "/", "The list has 17 more findings.");
+}
+
 #[test]
 fn a_group_that_subscribes_to_a_misspelt_topic_is_not_green() {
     let (broker, mut client) = start();
@@ -232,6 +284,8 @@ fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
 
     let root = console_of(&broker, "root");
     until_shown(&root, "/group?id=billing", "The group is stuck on record 1 of orders-0");
+    let page = root.get("/group?id=billing").body;
+    assert!(page.contains("partition=0&amp;to=offset&amp;value=2\">Skip this record"), "{page}");
     let waits = "The group waits for the open transaction payer";
     assert!(!until_shown(&root, "/group?id=ledger", waits).contains("stuck"));
     for target in ["/transactions", "/transaction?id=payer"] {
@@ -338,20 +392,7 @@ fn the_record_of_a_crash_loop_is_named_and_can_be_skipped() {
     consume_to(&mut client, "billing", 1);
     heartbeat(&mut client, "billing", -1);
     for group in ["billing", "never-committed"] {
-        for _ in 0..23 {
-            let mut consumer = broker.client();
-            heartbeat(&mut consumer, group, 0);
-            let topic = OffsetFetchRequestTopic::default()
-                .with_name(topic_name("orders"))
-                .with_partition_indexes(vec![0]);
-            consumer.call(
-                7,
-                &OffsetFetchRequest::default()
-                    .with_group_id(GroupId(group.into()))
-                    .with_topics(Some(vec![topic])),
-            );
-            heartbeat(&mut consumer, group, -1);
-        }
+        (0..23).for_each(|_| start_and_crash(&broker, group, &[0]));
     }
     let root = console_of(&broker, "root");
     until_shown(

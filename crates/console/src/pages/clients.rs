@@ -18,18 +18,14 @@ use self::{
     diagnosis::Diagnosis,
     survey::{ClientSurvey, SurveyedClient},
 };
-use super::{
-    changes::client_metrics::is_subscribed,
-    events,
-    words::{self, counted},
-};
+use super::{changes::client_metrics::is_subscribed, events, verdicts, words};
 use crate::{
     context::PageCx,
     reports::connections::{ClientConnection, LastError, Traffic},
     ui::{self, Finding, Level, Page, PageResult, Section, Sentence, Table, fmt, link},
 };
 
-/// The most findings about clients on one page.
+/// The most findings on the page of one client or one group.
 const FINDINGS_MAX: usize = 20;
 
 pub(super) fn routes() -> Router {
@@ -40,7 +36,7 @@ pub(super) fn tabs() -> [(&'static str, String); 2] {
     [("Clients", "/clients".into()), ("Events", "/events".into())]
 }
 
-/// Returns the troubles of all clients for the overview, or nothing if the user may not see them.
+/// Returns the troubles and the stray refusals of all clients for the overview, or nothing if the user may not see them.
 pub(super) async fn findings(cx: &PageCx) -> Vec<Finding> {
     let survey = ClientSurvey::take(cx, None).await;
     survey.map_or_else(|_| Vec::new(), |it| troubles(cx, &it.clients))
@@ -50,12 +46,8 @@ pub(super) async fn findings(cx: &PageCx) -> Vec<Finding> {
 fn troubles(cx: &PageCx, clients: &[SurveyedClient]) -> Vec<Finding> {
     let mut troubles = Vec::from_iter(clients.iter().flat_map(|it| it.troubles().enumerate()));
     troubles.sort_by_key(|(rank, it)| (*rank, Reverse(it.level)));
-    let shown = troubles.iter().take(FINDINGS_MAX);
-    let mut findings: Vec<Finding> = shown.map(|(_, it)| finding(cx, it)).collect();
-    let more = troubles.len() - findings.len();
-    let sentence = sentence! { "The " [Link("/clients"): "list of clients"] " has " (counted(more, "more finding", "more findings")) "." };
-    findings.extend((0 < more).then(|| words::finding(Level::Warning, sentence)));
-    findings
+    let strays = clients.iter().flat_map(|it| &it.causes).filter(|it| it.is_stray);
+    troubles.into_iter().map(|(_, it)| it).chain(strays).map(|it| finding(cx, it)).collect()
 }
 
 async fn list(cx: PageCx) -> PageResult<Page> {
@@ -67,7 +59,7 @@ async fn list(cx: PageCx) -> PageResult<Page> {
         let bytes = (rates.bytes_in + rates.bytes_out).to_bits();
         Reverse((level, !it.connections.is_empty(), bytes))
     });
-    let findings = ui::findings(troubles(&cx, &clients));
+    let findings = ui::findings(verdicts::headlines(troubles(&cx, &clients), "/clients"));
     let empty = ui::empty(
         html! { "No client is connected. A producer appears here as soon as it connects." },
         None,

@@ -177,23 +177,31 @@ pub(super) async fn inspect(
     missing: &mut MissingReports,
 ) -> Vec<Option<InspectedLog>> {
     let image = cx.image();
-    let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
-    for (at, position) in positions.iter().enumerate() {
-        let topic = image.topic(&position.topic);
-        if let Some(partition) = topic.and_then(|it| it.partitions.get(&position.partition)) {
-            by_leader.entry(partition.leader).or_default().push(at);
+    // Many groups have the same position, above all in the partitions without a commit.
+    let mut by_leader: BTreeMap<i32, BTreeMap<&LogPosition, Vec<usize>>> = BTreeMap::new();
+    for (at, position) in positions.iter().copied().enumerate() {
+        if let Some(partition) = image.partition(&position.topic, position.partition) {
+            by_leader.entry(partition.leader).or_default().entry(position).or_default().push(at);
         }
     }
     by_leader.retain(|leader, _| 0 <= *leader && missing.iter().all(|(node, _)| node != leader));
-    let queries = by_leader.into_iter().map(|(leader, places)| async move {
-        let chosen = places.iter().take(INSPECTED_MAX);
-        let positions = chosen.map(|at| positions[*at].clone()).collect();
-        (leader, cx.query(leader, &InspectQuery { positions }).await, places)
-    });
+    let mut queries = Vec::new();
+    for (leader, places) in by_leader {
+        // The first positions are the most wanted ones.
+        let mut places = Vec::from_iter(places.into_values());
+        places.sort_unstable();
+        let chosen = places.iter().take(INSPECTED_MAX).filter_map(|it| it.first());
+        let query = InspectQuery { positions: chosen.map(|at| positions[*at].clone()).collect() };
+        queries.push(async move { (leader, cx.query(leader, &query).await, places) });
+    }
     let mut logs = vec![None; positions.len()];
-    for (leader, report, places) in join_all(queries.collect::<Vec<_>>()).await {
+    for (leader, report, places) in join_all(queries).await {
         match report {
-            Ok(report) => places.into_iter().zip(report).for_each(|(at, log)| logs[at] = log),
+            Ok(report) => {
+                for (places, log) in places.into_iter().zip(report) {
+                    places.into_iter().for_each(|at| logs[at] = log);
+                }
+            }
             Err(refusal) => missing.push((leader, refusal)),
         }
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod balance;
 pub(super) mod coverage;
+pub(super) mod differences;
 pub(super) mod disk;
 pub(super) mod findings;
 pub(super) mod survey;

@@ -13,12 +13,17 @@ use super::{
     clients, events,
     groups::{self, MissingReports, list::GroupListing},
     nodes::{
+        differences,
         disk::{self, Disk},
         findings,
         survey::{NodeSurvey, QuorumView},
     },
-    topics::{self, checks::TopicChecks, command},
-    transactions,
+    topics::{
+        self,
+        checks::{self, TopicChecks},
+        command, mirrors,
+    },
+    transactions, verdicts,
     words::{count, counted, finding, or_dash},
 };
 use crate::{
@@ -34,38 +39,69 @@ const EVENTS_MAX: usize = 8;
 
 /// The findings on the whole cluster, and the facts that the page shows beside them.
 pub(crate) struct Overview {
-    /// The findings, of which there is at least one.
-    pub(crate) findings: Vec<Finding>,
+    /// The findings, of which there is at least one. Each about trouble says what clients notice, and what to do.
+    sections: Vec<FindingSection>,
     /// The resources on which the user lacks DESCRIBE. The findings leave them out.
     pub(crate) missing_permissions: Vec<&'static str>,
     pub(crate) survey: NodeSurvey,
     listing: GroupListing,
 }
 
+/// Findings of one subject, and the URL of the list that has them all. Without a list, the page shows all of them.
+type FindingSection = (Vec<Finding>, Option<&'static str>);
+
 impl Overview {
     pub(crate) async fn gather(cx: &PageCx, scope: HealthScope) -> Self {
-        let (survey, listing, checks, (of_transactions, silent), clients) = tokio::join!(
+        let has_clients = scope == HealthScope::Everything;
+        let of_mirrors =
+            async { if has_clients { mirrors::headlines(cx).await } else { Vec::new() } };
+        let (
+            survey,
+            listing,
+            checks,
+            (of_transactions, silent),
+            of_clients,
+            of_mirrors,
+            mut remarks,
+        ) = tokio::join!(
             NodeSurvey::take(cx),
             GroupListing::examined(cx, None),
             TopicChecks::gather(cx, None),
             transactions::headlines(cx),
-            clients::findings(cx)
+            clients::findings(cx),
+            of_mirrors,
+            differences::findings(cx)
         );
         let missing_permissions = missing_permissions(cx, &survey, scope);
-        let mut findings = findings::of_cluster(&survey);
-        findings.extend(checks.headlines(cx));
-        if scope == HealthScope::Everything {
-            findings.extend(of_transactions);
-            findings.extend(listing.headlines_without_refusals());
-            findings.extend(clients);
+        let mut sections =
+            vec![(findings::of_cluster(&survey), None), (checks.headlines(cx), Some(checks::LIST))];
+        let mut client_remarks = Vec::new();
+        if has_clients {
+            let troubles;
+            (troubles, client_remarks) =
+                of_clients.into_iter().partition(|it| Level::Info < it.level);
+            sections.extend([
+                (of_mirrors, Some("/topics/mirrors")),
+                (of_transactions, Some("/transactions")),
+                (listing.headlines_without_refusals(), Some("/groups")),
+                (troubles, Some("/clients")),
+            ]);
         }
-        findings.extend(unreported(&[&checks.missing, &listing.missing, &silent]));
-        if findings.is_empty() {
-            findings.push(all_is_well(&survey, &missing_permissions, scope));
+        let mut last = Vec::from_iter(unreported(&[&checks.missing, &listing.missing, &silent]));
+        if last.is_empty() && sections.iter().all(|(findings, _)| findings.is_empty()) {
+            last.push(all_is_well(&survey, &missing_permissions, scope));
         }
         let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
-        findings.extend(findings::of_kafka(&Vec::from_iter(of_kafka.map(|(id, _)| *id))));
-        Self { findings, missing_permissions, survey, listing }
+        remarks.extend(findings::of_kafka(&Vec::from_iter(of_kafka.map(|(id, _)| *id))));
+        sections.extend([(last, None), (remarks, None), (client_remarks, Some("/clients"))]);
+        for it in sections.iter().flat_map(|(findings, _)| findings) {
+            debug_assert!(it.level < Level::Warning || it.sentence.advice().is_some(), "{it:?}");
+        }
+        Self { sections, missing_permissions, survey, listing }
+    }
+
+    pub(crate) fn all_findings(self) -> Vec<Finding> {
+        self.sections.into_iter().flat_map(|(findings, _)| findings).collect()
     }
 
     pub(crate) fn counts(&self, cx: &PageCx) -> ClusterCounts {
@@ -97,7 +133,12 @@ async fn page(cx: PageCx) -> PageResult<Page> {
         tokio::join!(Overview::gather(&cx, HealthScope::Everything), events::card(&cx, &latest));
     let ClusterCounts { brokers, running_brokers, topics: topic_count, partitions } =
         overview.counts(&cx);
-    let Overview { findings, survey, listing, .. } = overview;
+    let Overview { sections, survey, listing, .. } = overview;
+    let findings = sections.into_iter().flat_map(|(findings, list)| match list {
+        Some(list) => verdicts::headlines(findings, list),
+        None => findings,
+    });
+    let findings = Vec::from_iter(findings);
     let internal = survey.health.partitions.saturating_sub(partitions);
     let [bytes_in, bytes_out, records_in] =
         [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| survey.sum(metric));

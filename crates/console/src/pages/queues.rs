@@ -15,6 +15,7 @@ use network::clock;
 use security::acl::{Operation, ResourceType};
 
 use super::{
+    changes::command::ToolCommand,
     clients::GroupRefusals,
     groups::{
         coordinator_of, inspect,
@@ -22,7 +23,7 @@ use super::{
         members, records, state_badge,
     },
     topics::command,
-    verdicts::{Verdict, sentences},
+    verdicts::{Verdict, headlines, sentences},
     words::or_dash,
 };
 use crate::{
@@ -51,7 +52,7 @@ async fn all(cx: PageCx) -> Page {
     let page = Page::new(&cx, Section::Queues, "Queues").missing(&listing.missing).live();
     let note = listing.note();
     let has_rows = !listing.rows.is_empty();
-    let findings = ui::findings(listing.headlines("/queues"));
+    let findings = ui::findings(headlines(listing.headlines(), "/queues"));
     let command = command(&cx, "share-consume", "--topic TOPIC --group my-queue");
     let empty = html! { "There are no queues that you may see. A queue is a share group: its members take records one by one, and acknowledge each." };
     let table = Table::new(&cx, "", listing.rows)
@@ -162,6 +163,7 @@ pub(super) fn verdicts(
     let given_up = outcomes.rejected + outcomes.exhausted;
     // Only exhausted records count as dropped: a member rejects a record on purpose, but expects a released one to come back.
     let drops = 0 < outcomes.exhausted && config(cx, id).dead_letter_topic.is_none();
+    let tool = |name, words| ToolCommand::bare(name).words(words).option("group", id);
     let mut verdicts = Vec::new();
     let mut add =
         |label, level, sentence| verdicts.push(Verdict::new(label, Finding { level, sentence }));
@@ -170,18 +172,29 @@ pub(super) fn verdicts(
         add("not known", Level::Unknown, sentence);
     }
     if member_count == 0 && 0 < length {
-        let sentence =
-            sentence! { "The queue has no members, and a length of " (records(length)) "." };
+        let sentence = sentence! {
+            "The queue has no members, and a length of " (records(length)) "."
+            [Effect { "These records wait, until a consumer takes them or retention deletes them." }
+            Action { "Start its consumers. If the queue is obsolete, delete it with " [Command: (tool("share-groups", "--delete"))] "." }]
+        };
         add("no members", Level::Warning, sentence);
     }
     if 0 < outcomes.lost_letters {
-        let sentence = sentence! { "The dead letter topic lacks " (records(outcomes.lost_letters)) " that could not be written to it." };
+        let sentence = sentence! {
+            "The dead letter topic lacks " (records(outcomes.lost_letters)) " that could not be written to it."
+            [Effect { "Consumers of the dead letter topic never get these records." }
+            Action { "The log of the partition's leader says why. " [Command: (tool("configs", "--describe"))] " names the dead letter topic." }]
+        };
         add("dead letters lost", Level::Critical, sentence);
     }
     if drops {
         let sentence = sentence! {
-            "The queue has dropped " (records(outcomes.exhausted)) " at the delivery limit, and has no dead letter topic. Set "
-            [Code: "errors.deadletterqueue.topic.name"] " to keep such records."
+            "The queue has dropped " (records(outcomes.exhausted)) " at the delivery limit, and has no dead letter topic."
+            [Effect { "No consumer has processed these records, and none gets them again." }
+            Action {
+                "To keep such records, name a topic with "
+                [Command: (tool("configs", "--alter --add-config errors.deadletterqueue.topic.name=TOPIC"))] "."
+            }]
         };
         add("records dropped", Level::Warning, sentence);
     } else if 0 < given_up {

@@ -3,8 +3,8 @@
 pub(super) mod checks;
 pub(super) mod deleted;
 pub(super) mod health;
+pub(super) mod mirrors;
 
-mod mirrors;
 mod offline;
 mod overview;
 mod partitions;
@@ -132,7 +132,7 @@ async fn list(cx: PageCx) -> PageResult<Page> {
         }
     };
     let body = html! {
-        (ui::findings(checks.headlines(&cx)))
+        (ui::findings(verdicts::headlines(checks.headlines(&cx), checks::LIST)))
         (table(&cx, rows.collect(), &coverage))
         @if loads_of().any(|load: &TopicLoadReport| load.has_more_rates) {
             p.muted { "Each broker keeps the rates of its busiest topics only." }

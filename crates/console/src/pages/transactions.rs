@@ -13,7 +13,11 @@ use maud::{Html, ToHtml, html};
 use network::clock;
 
 use super::groups::{MissingReports, reader_link, records, some_of, topic_links};
-use super::words::{counted, finding, or_dash};
+use super::{
+    changes::command::ToolCommand,
+    verdicts,
+    words::{counted, finding, or_dash},
+};
 use crate::{
     context::PageCx,
     reports::{
@@ -35,9 +39,6 @@ const LONG_MS: i64 = 10_000;
 
 /// Markers count as late after this time. They are written within milliseconds, unless a partition takes no writes.
 const MARKERS_LATE_MS: i64 = 10_000;
-
-/// The most findings of one kind.
-const FINDINGS_MAX: usize = 5;
 
 /// The transactions of all brokers.
 #[derive(Debug, Default)]
@@ -73,6 +74,7 @@ async fn all(cx: PageCx) -> Page {
     let unowned = open.unowned(now);
     let mut findings = open.findings(&rows, now);
     findings.extend(failures(&cx, None, &open.missing).await);
+    let findings = verdicts::headlines(findings, "/transactions");
     let empty = html! { "No transaction that you may see is open. One appears here from a transactional producer's first write until its commit or abort." };
     let has_table = !rows.is_empty() || unowned.is_empty();
     let table = Table::new(&cx, "", rows)
@@ -118,7 +120,7 @@ async fn failures(cx: &PageCx, id: Option<&str>, silent: &[(i32, QueryError)]) -
     let (reports, _) = query_others(cx, &query, silent).await;
     let mut failures = Vec::from_iter(reports.into_iter().flatten());
     failures.sort_unstable_by_key(|it| Reverse(it.last_ms));
-    failures.iter().take(FINDINGS_MAX).map(failure_finding).collect()
+    failures.iter().map(failure_finding).collect()
 }
 
 fn failure_finding(failure: &transactions::AbortingProducer) -> Finding {
@@ -129,7 +131,8 @@ fn failure_finding(failure: &transactions::AbortingProducer) -> Finding {
             "The coordinator has aborted one that was open for longer than its " [Code: "transaction.timeout.ms"] " of "
             (fmt::duration(ms.into())) ". "
         ]
-        [Muted: "A read_committed consumer does not get their records."]
+        [Effect { "A read_committed consumer does not get their records." }
+        Action { "The producer's own log says why it aborts. " [Command: (describe(&failure.id))] " shows its state and its timeout." }]
     };
     finding(Level::Warning, sentence)
 }
@@ -248,16 +251,17 @@ impl OpenTransactions {
 
     fn findings(&self, rows: &[TransactionRow<'_>], now: i64) -> Vec<Finding> {
         let findings = rows.iter().filter_map(|row| row.finding(now));
-        let mut findings: Vec<_> = findings.take(FINDINGS_MAX).collect();
+        let mut findings: Vec<_> = findings.collect();
         let unowned = self.unowned(now);
         if self.is_complete {
-            findings.extend(unowned.into_iter().take(FINDINGS_MAX).map(hanging_finding));
+            findings.extend(unowned.into_iter().map(hanging_finding));
         } else if let Some(hold) = unowned.first() {
             findings.push(finding(Level::Unknown, sentence! {
                 "It is not known whether the open transaction in " (link::partition(&hold.topic, hold.partition)) " is hanging: "
                 "a coordinator has not listed all its transactions, or you may not see their ids."
             }));
         }
+        findings.sort_by_key(|it| Reverse(it.level));
         findings
     }
 
@@ -343,21 +347,33 @@ impl<'a> TransactionRow<'a> {
             let sentence = sentence! {
                 "The transaction " (name) " has been in " (it.state) " for " (fmt::duration(now - it.update_ms))
                 ": its marker cannot be written to at least one of " (partition_links(it)) "."
+                [Effect { "The producer cannot begin its next transaction, and read_committed consumers wait." }
+                Action { "The marker follows when the partitions take writes. " [Command: "sordini topics --describe --under-min-isr-partitions"] " names those that do not." }]
             };
             return Some(finding(Level::Critical, sentence));
         }
         (LONG_MS <= now - it.start_ms && !self.waiting.is_empty()).then(|| finding(Level::Warning, sentence! {
             "The transaction " (name) " has been open for " (fmt::duration(now - it.start_ms)) ", and holds back "
             (records(self.held().unwrap_or(0))) " from " (group_links(&self.waiting)) "."
+            [Effect { "Consumers with read_committed get no later record until it ends." }
+            Action { "Restart the producer if it hangs, which aborts the transaction. " [Command: (describe(&it.id))] " shows its timeout." }]
         }))
     }
 }
 
+fn describe(id: &str) -> ToolCommand {
+    ToolCommand::bare("transactions describe").option("transactional-id", id)
+}
+
 fn hanging_finding(hold: &PartitionHold) -> Finding {
+    let abort = ToolCommand::bare("transactions abort").option("topic", &hold.topic);
+    let abort = abort.option("partition", hold.partition).option("start-offset", hold.start_offset);
     let sentence = sentence! {
         "A transaction of the producer " (hold.producer_id) " is hanging in " (link::partition(&hold.topic, hold.partition))
         ": no coordinator has it open, so read_committed consumers cannot pass record "
         (link::record(&hold.topic, hold.partition, hold.start_offset)) " until it is aborted."
+        [Effect { "These consumers get no new records of the partition, and no timeout ends that." }
+        Action { "Abort it among the " [Link("/transactions"): "transactions"] ", or with " [Command: (abort)] "." }]
     };
     finding(Level::Critical, sentence)
 }

@@ -47,14 +47,13 @@ pub(super) fn worst(verdicts: &[Verdict]) -> Option<Level> {
     verdicts.iter().map(|it| it.finding.level).max()
 }
 
-/// Returns the worst of the findings, and one that counts the others. `list` is the URL of the list that has them all.
+/// Returns the first of the findings, and one that counts the others. `list` is the URL of the list that has them all.
 pub(super) fn headlines(mut findings: Vec<Finding>, list: &str) -> Vec<Finding> {
-    findings.sort_by_key(|it| Reverse(it.level));
-    if let Some(next) = findings.get(HEADLINES_MAX).filter(|_| HEADLINES_MAX + 1 < findings.len()) {
-        let sentence = sentence! { [Link(list): "The list"] " has " (count(findings.len() - HEADLINES_MAX)) " more findings." };
-        let others = finding(next.level, sentence);
-        findings.truncate(HEADLINES_MAX);
-        findings.push(others);
+    if HEADLINES_MAX + 1 < findings.len() {
+        let others = findings.split_off(HEADLINES_MAX);
+        let sentence =
+            sentence! { [Link(list): "The list"] " has " (count(others.len())) " more findings." };
+        findings.extend(others.iter().map(|it| it.level).max().map(|it| finding(it, sentence)));
     }
     findings
 }

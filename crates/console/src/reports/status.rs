@@ -37,6 +37,8 @@ pub struct NodeStatus {
     pub registry_age_ms: Option<i64>,
     /// The registry is served here and has a topic, which it has not read yet.
     pub is_registry_unread: bool,
+    /// The users and the SCRAM mechanisms with which the node authenticates at other nodes.
+    pub scram_accounts: Vec<(String, String)>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -79,6 +81,10 @@ pub struct AddressWarningsQuery;
 /// Requests the scrub of each of the broker's directories. It needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ScrubsQuery;
+
+/// Requests the broker's values of the settings that all brokers should agree on. It needs DESCRIBE_CONFIGS on the cluster.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SharedSettingsQuery;
 
 impl AffectedPartitions {
     /// Counts a partition. `is_visible` tells whether the user may see a topic.

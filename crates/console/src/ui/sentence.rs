@@ -9,6 +9,7 @@ use maud::{Html, Output, ToHtml, html};
 /// Builds a [`Sentence`] of literals, of values in parentheses, and of these forms:
 ///
 /// - `[Code: parts]`, `[Link(url): parts]`, and the same for any other [`TextStyle`]
+/// - `[Effect { parts } Action { parts }]`, the [`advice`] that ends a finding of trouble
 /// - `[if condition => parts]`, `[if condition => { parts } else { parts }]`, `[if let ... => parts]` and `[for ... => parts]`
 macro_rules! sentence {
     (@$to:ident [if let $pattern:pat = $value:expr => $($part:tt)*]) => { if let $pattern = $value { $(sentence!(@$to $part);)* } };
@@ -17,6 +18,9 @@ macro_rules! sentence {
     };
     (@$to:ident [if $condition:expr => $($part:tt)*]) => { if $condition { $(sentence!(@$to $part);)* } };
     (@$to:ident [for $pattern:pat in $items:expr => $($part:tt)*]) => { for $pattern in $items { $(sentence!(@$to $part);)* } };
+    (@$to:ident [Effect { $($effect:tt)* } Action { $($action:tt)* }]) => {
+        $to.push($crate::ui::advice(sentence! { $($effect)* }, sentence! { $($action)* }))
+    };
     (@$to:ident [$style:ident $(($value:expr))? : $($part:tt)*]) => {
         $to.push_styled($crate::ui::TextStyle::$style $(($value.to_string()))?, sentence! { $($part)* })
     };
@@ -37,12 +41,15 @@ enum SentencePart {
     Text(String),
     Styled(TextStyle, Sentence),
     PageOnly(Html),
+    Advice { effect: Sentence, action: Sentence },
 }
 
-/// The way in which a page sets off a part of a sentence. Plain text has no styles.
+/// The way in which a page sets off a part of a sentence.
 #[derive(Debug, Clone)]
 pub(crate) enum TextStyle {
     Code,
+    /// A command for a shell. Plain text has it in backticks, which show where it ends.
+    Command,
     Mono,
     Strong,
     Emphasis,
@@ -57,6 +64,11 @@ pub(crate) fn page_only(markup: Html) -> Sentence {
     Sentence(vec![SentencePart::PageOnly(markup)])
 }
 
+/// Returns the part that follows the cause in a finding of trouble: what clients notice, and what the operator can do.
+pub(crate) fn advice(effect: Sentence, action: Sentence) -> Sentence {
+    Sentence(vec![SentencePart::Advice { effect, action }])
+}
+
 impl Sentence {
     pub(crate) fn push(&mut self, next: Self) {
         self.0.extend(next.0);
@@ -66,11 +78,31 @@ impl Sentence {
         self.0.push(SentencePart::Styled(style, next));
     }
 
+    /// Returns the effect and the action of the sentence's [`advice`].
+    pub(crate) fn advice(&self) -> Option<(&Self, &Self)> {
+        self.0.iter().find_map(|part| match part {
+            SentencePart::Advice { effect, action } => Some((effect, action)),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn without_advice(&self) -> Self {
+        Self(
+            self.0
+                .iter()
+                .filter(|it| !matches!(it, SentencePart::Advice { .. }))
+                .cloned()
+                .collect(),
+        )
+    }
+
+    /// Returns the text of the sentence, without its advice.
     pub(crate) fn to_text(&self) -> String {
         let texts = self.0.iter().map(|part| match part {
             SentencePart::Text(text) => text.clone(),
+            SentencePart::Styled(TextStyle::Command, inner) => format!("`{}`", inner.to_text()),
             SentencePart::Styled(_, inner) => inner.to_text(),
-            SentencePart::PageOnly(_) => String::new(),
+            SentencePart::PageOnly(_) | SentencePart::Advice { .. } => String::new(),
         });
         texts.collect()
     }
@@ -82,7 +114,7 @@ impl ToHtml for Sentence {
             output.push(match part {
                 SentencePart::Text(text) => text.to_html(),
                 SentencePart::Styled(style, inner) => match style {
-                    TextStyle::Code => html! { code { (inner) } },
+                    TextStyle::Code | TextStyle::Command => html! { code { (inner) } },
                     TextStyle::Mono => html! { span.mono { (inner) } },
                     TextStyle::Strong => html! { strong { (inner) } },
                     TextStyle::Emphasis => html! { em { (inner) } },
@@ -91,6 +123,9 @@ impl ToHtml for Sentence {
                     TextStyle::Time(at) => html! { time datetime=(at) title=(at) { (inner) } },
                 },
                 SentencePart::PageOnly(markup) => markup.clone(),
+                SentencePart::Advice { effect, action } => html! {
+                    dl.advice { dt { "Effect" } dd { (effect) } dt { "What to do" } dd { (action) } }
+                },
             });
         }
     }

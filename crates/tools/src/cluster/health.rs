@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, value_parser};
+use clap::Args;
 use client::{
     Client, ClientSettings, Error,
     health::{HealthReport, HealthScope, HealthStatus},
@@ -15,6 +15,9 @@ use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult};
 
 /// The pause between two checks. Each check queries all brokers.
 const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The most findings in the text. The JSON has all.
+const PRINTED_MAX: usize = 20;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -31,9 +34,9 @@ pub(super) struct HealthOptions {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// Give up after this time; by default after default.api.timeout.ms, which is a minute
-    #[arg(long, value_name = "ms", value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "ms", value_parser = crate::units::parse_positive_ms)]
     timeout: Option<u32>,
-    /// Check only nodes and topics, and leave out groups, transactions and refused clients
+    /// Check only nodes and topics, and leave out groups, transactions, refused clients and mirrors
     #[arg(long)]
     ignore_clients: bool,
     #[command(flatten)]
@@ -109,5 +112,14 @@ fn print(report: &HealthReport, console: &mut ToolConsole) -> ToolResult {
         console.line(&format!("Partitions: {}", counts.partitions))?;
     }
     console.line("")?;
-    report.findings.iter().try_for_each(|it| console.line(&format!("{}: {}", it.level, it.message)))
+    for finding in report.findings.iter().take(PRINTED_MAX) {
+        console.line(&format!("{}: {}", finding.level, finding.message))?;
+        for (label, text) in [("Effect", &finding.effect), ("What to do", &finding.action)] {
+            text.iter().try_for_each(|text| console.line(&format!("  {label}: {text}")))?;
+        }
+    }
+    match report.findings.len().saturating_sub(PRINTED_MAX) {
+        0 => Ok(()),
+        more => console.line(&format!("... and {more} more. --json prints all findings.")),
+    }
 }

@@ -19,8 +19,10 @@ use security::{
 };
 
 use crate::{
+    context::CLIENT_ID,
     pages::{
         access::{Remedy, limit},
+        changes::command::ToolCommand,
         events::{
             self, BrokerEvent,
             sentence::{label, nodes, repeats, sentence},
@@ -40,8 +42,8 @@ pub(super) const RECENT_MS: i64 = 300_000;
 /// The label of a refusal that has not occurred lately.
 pub(super) const EARLIER: &str = "Refused earlier";
 
-/// A client that has looked up a missing topic this often is in trouble.
-const LOOKUPS_MAX: u64 = 3;
+/// A client is in trouble if it has looked up a missing topic this often, or has failed this often before its authentication.
+const ATTEMPTS_MAX: u64 = 3;
 
 /// The state of the cluster that a diagnosis compares events with.
 pub(super) struct ClusterFacts<'a> {
@@ -59,6 +61,8 @@ pub(super) struct Diagnosis {
     pub(super) label: &'static str,
     pub(super) sentence: Sentence,
     pub(super) remedies: Vec<Remedy>,
+    /// The refusal is recent, and is listed beside the troubles, but it [shows none](is_stray).
+    pub(super) is_stray: bool,
 }
 
 /// The outlook for a refusal, judged by the cluster's state.
@@ -71,7 +75,7 @@ enum RefusalOutlook {
 
 impl Diagnosis {
     pub(super) fn new(level: Level, label: &'static str, sentence: Sentence) -> Self {
-        Self { level, label, sentence, remedies: Vec::new() }
+        Self { level, label, sentence, remedies: Vec::new(), is_stray: false }
     }
 }
 
@@ -96,23 +100,28 @@ impl<'a> ClusterFacts<'a> {
     fn refusal(&self, event: &Event) -> Diagnosis {
         // Tools look for a topic before they create it. A client that needs the topic keeps looking it up.
         let is_lookup = matches!(&event.kind, EventKind::RefusedBatch { partition: ..0, reason, .. } if reason.is_unavailable())
-            && event.count < LOOKUPS_MAX;
+            && event.count < ATTEMPTS_MAX;
         let is_recent = self.now - event.last_ms < RECENT_MS && !is_lookup;
+        let is_stray = is_recent && is_stray(event);
         let (level, more, remedies) = match self.outlook(&event.kind) {
             RefusalOutlook::Resolved(why) => (Level::Good, sentence! { " " (why) }, Vec::new()),
-            RefusalOutlook::Open(more, remedies) if is_recent => (Level::Critical, more, remedies),
+            RefusalOutlook::Open(more, remedies) if is_recent && !is_stray => {
+                (Level::Critical, more, remedies)
+            }
             RefusalOutlook::Open(more, remedies) => (Level::Info, more, remedies),
         };
         Diagnosis {
             level,
             label: match level {
-                Level::Info => EARLIER,
+                Level::Info if !is_stray => EARLIER,
                 _ => label(&event.kind).1,
             },
             sentence: sentence! {
                 (sentence(&event.kind)) (more) " " [Muted: "Last at " (fmt::time(event.last_ms)) "."] (repeats(event))
+                [if level == Level::Critical => (advice(&event.kind))]
             },
             remedies,
+            is_stray,
         }
     }
 
@@ -290,6 +299,10 @@ impl<'a> ClusterFacts<'a> {
             ". "
             [if 0 < last.total_ms => "One connection has waited " (fmt::duration(last.total_ms)) " in all. "]
             [Muted: "Last at " (fmt::time(last.last_ms)) ", after " (last.request) "."]
+            [if has_quota =>
+                [Effect { "The client's requests are delayed, and may time out." }
+                Action { "Raise the quota, or have the client send less. " [Command: "sordini configs --describe --entity-type users"] " lists the users' quotas." }]
+            ]
         };
         let remedies = rules.iter().map(|(key, rule)| Remedy {
             label: format!("Change {}", key.name()),
@@ -306,8 +319,78 @@ impl<'a> ClusterFacts<'a> {
             label: "Throttled",
             sentence,
             remedies: remedies.collect(),
+            is_stray: false,
         }
     }
+}
+
+/// Whether a refusal shows no trouble of an application: a person has mistyped a password, or a stranger has tried a port. An application
+/// tries again.
+fn is_stray(event: &Event) -> bool {
+    match &event.kind {
+        EventKind::FailedAuthentication { client, mechanism, .. }
+            if mechanism == "HTTP" && client.id == CLIENT_ID =>
+        {
+            true
+        }
+        EventKind::FailedAuthentication { .. } | EventKind::InvalidRequest { .. } => {
+            event.count < ATTEMPTS_MAX
+        }
+        _ => false,
+    }
+}
+
+fn advice(kind: &EventKind) -> Sentence {
+    let unwritten = "The producer gets an error, and its records are not written.";
+    let (effect, action) = match kind {
+        EventKind::RefusedBatch { topic, reason, .. } => {
+            let tool = |name, words| ToolCommand::bare(name).words(words).option("topic", topic);
+            match reason {
+                _ if reason.is_unavailable() => (
+                    "The client can neither read nor write there.",
+                    sentence! {
+                        "Correct the name, create the topic, or start its brokers. " [Command: (tool("topics", "--describe"))] " shows what there is."
+                    },
+                ),
+                RefusalReason::NotEnoughReplicas { .. } => (
+                    unwritten,
+                    sentence! {
+                        "Start the brokers that the ISR lacks. " [Command: (tool("topics", "--describe"))] " shows them."
+                    },
+                ),
+                RefusalReason::TooLarge { .. } => (
+                    unwritten,
+                    sentence! {
+                        "Send smaller batches, or raise the limit with " [Command: (tool("configs", "--alter --add-config max.message.bytes=BYTES"))] "."
+                    },
+                ),
+                RefusalReason::SchemaViolation(_) | RefusalReason::Other { .. } => (
+                    unwritten,
+                    sentence! {
+                        "Correct the producer's records. " [Command: (tool("configs", "--describe"))] " shows the topic's rules."
+                    },
+                ),
+            }
+        }
+        EventKind::OversizedRequest { .. } => {
+            (unwritten, sentence! { "Lower the producer's " [Code: "max.request.size"] "." })
+        }
+        EventKind::Denial { client, .. } => (
+            "The client gets an authorization error, which it does not recover from.",
+            sentence! {
+                "If the client should have this permission, change its ACLs. "
+                [Command: (ToolCommand::bare("acls").words("--list").option("principal", &client.principal))] " lists them."
+            },
+        ),
+        _ => (
+            "The client cannot connect.",
+            sentence! {
+                "Compare its port, its " [Code: "security.protocol"] " and its credentials with the listener's. The "
+                [Link("/events"): "events"] " and the node's log have each attempt."
+            },
+        ),
+    };
+    sentence! { [Effect { (effect) } Action { (action) }] }
 }
 
 /// Returns one event for each cause, newest first: a client meets the same cause at several brokers, and from several hosts.

@@ -121,6 +121,8 @@ impl OwnView {
             "The time goes to the network: " (name(instance)) " waits " (duration(own_ms)) " for a response of node " (link::node(node))
             ", which takes " (duration(broker_ms)) " itself. "
             [Muted: "A client whose threads get too little CPU time looks the same."]
+            [Effect { "The client reads or writes more slowly than the broker could serve it." }
+            Action { "Check the network between the client's host and the node, for example with " [Command: "ping"] ", and the client's CPU." }]
         };
         Some(Diagnosis::new(Level::Warning, "Slow network", sentence))
     }
@@ -140,6 +142,8 @@ fn given_up(instance: &InstanceMetrics) -> Option<Diagnosis> {
     let sentence = sentence! {
         "The producer has given up records: " (name(instance)) " has failed " (count(total)) " since its start"
         [if is_recent => ", some in the last minute"] ". No broker may have seen them. The application's callbacks got the errors."
+        [Effect { "These records may be missing from their topics." }
+        Action { "Look for the errors in the application's log. " [Code: "delivery.timeout.ms"] " says how long the producer retries." }]
     };
     let level = if is_recent { Level::Critical } else { Level::Warning };
     Some(Diagnosis::new(level, "Records given up", sentence))
@@ -161,6 +165,11 @@ fn full_buffer(instance: &InstanceMetrics) -> Option<Diagnosis> {
         },
         (None, None) => return None,
     };
+    let sentence = sentence! {
+        (sentence)
+        [Effect { "The application's sends block, and fail after " [Code: "max.block.ms"] "." }
+        Action { "Raise the producer's " [Code: "batch.size"] ", or set its " [Code: "compression.type"] "." }]
+    };
     Some(Diagnosis::new(Level::Warning, "Buffer full", sentence))
 }
 
@@ -181,6 +190,8 @@ fn slow_application(instance: &InstanceMetrics) -> Option<Diagnosis> {
         [if idle.and(pause_ms).is_some() => ", and"]
         [if let Some(ms) = pause_ms => " takes up to " (duration(ms)) " between two polls"]
         "."
+        [Effect { "The consumer falls behind, and drops out of its group after " [Code: "max.poll.interval.ms"] "." }
+        Action { "Speed up the processing, add consumers, or lower " [Code: "max.poll.records"] "." }]
     };
     idle.or(pause_ms).map(|_| Diagnosis::new(Level::Warning, "Slow application", sentence))
 }

@@ -160,6 +160,17 @@ fn cause(series: &EventSeries<RefusedRequest>, now: i64) -> Diagnosis {
             "Last at " (fmt::time(series.last_ms)) "."
             [if 1 < series.count => " " (count(series.count)) " times since " (fmt::time(series.first_ms)) "."]
         ]
+        [if Level::Warning <= level =>
+            [Effect { [if series.item.severity == Severity::Transient => {
+                "The client retries, and makes no progress meanwhile."
+            } else {
+                "The application gets this error, and a retry meets it again."
+            }] } Action {
+                "Look for this error in the application's log, and correct its settings or its request. The "
+                [Link(link::url("/client", &[("id", &series.item.client.id), ("principal", &series.item.client.principal)])): "client's page"]
+                " in the console has all its errors."
+            }]
+        ]
     };
     Diagnosis::new(level, label, sentence)
 }

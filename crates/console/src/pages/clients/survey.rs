@@ -226,8 +226,13 @@ impl UnattributedTroubles {
     fn add(&mut self, client: &SurveyedClient, now: i64) {
         match (client.id.is_empty(), client.principal.is_empty()) {
             (false, true) => {
-                let troubles = client.troubles().take(1);
-                (self.of_ids).extend(troubles.map(|it| (client.id.clone(), it.sentence.clone())));
+                let troubles = client
+                    .causes
+                    .iter()
+                    .filter(|it| Level::Warning <= it.level || it.is_stray)
+                    .take(1);
+                (self.of_ids)
+                    .extend(troubles.map(|it| (client.id.clone(), it.sentence.without_advice())));
             }
             (true, false) => {
                 // The oldest refusal is inserted first, so that the newest stays.
@@ -237,7 +242,7 @@ impl UnattributedTroubles {
                         && Level::Warning <= cause.level
                     {
                         let key = (client.principal.clone(), series.item.client.host);
-                        self.of_hosts.insert(key, cause.sentence);
+                        self.of_hosts.insert(key, cause.sentence.without_advice());
                     }
                 }
             }

@@ -78,8 +78,15 @@ fn stats(facts: &GroupFacts<'_>) -> Html {
     let lag = committed().filter_map(GroupPartition::lag).reduce(i64::saturating_add);
     let is_partial = lag.is_some() && committed().any(|it| it.log.is_none());
     let age = lag.map(|_| LagAge::oldest(committed().map(|it| it.age_ms(facts.now))).cell());
+    let uncommitted = facts.uncommitted_count();
     ui::stats(&[
-        ("Lag", html! { @if is_partial { "≥ " } (or_dash(lag.map(fmt::count))) }),
+        (
+            "Lag",
+            html! {
+                @if is_partial { "≥ " } (or_dash(lag.map(fmt::count)))
+                @if 0 < uncommitted { " " small.muted { "and " (fmt::count(uncommitted)) " without a commit" } }
+            },
+        ),
         ("Lag in time", or_dash(age)),
         ("Records in", or_dash(facts.rates.map(|it| fmt::rate(it.produced)))),
         ("Records out", or_dash(facts.rates.map(|it| fmt::rate(it.consumed)))),

@@ -90,6 +90,7 @@ impl ExaminedGroups {
         };
         then(&GroupFacts {
             now: clock::now(),
+            id: &group.evidence.id,
             kind: &detail.kind,
             state: &detail.state,
             rates: detail.rates,
@@ -166,7 +167,8 @@ fn examine(
     groups
 }
 
-/// Returns all partitions of the topics that the members read, and the others that have an offset or restarts.
+/// Returns all partitions of the topics that the members read, and the others that have an offset or restarts. A group without members
+/// counts as reading the topics in which it has an offset.
 fn partitions(image: &ClusterImage, evidence: &GroupEvidence) -> Vec<GroupPartition> {
     fn place(at: &LogPosition) -> (&str, i32) {
         (&at.topic, at.partition)
@@ -184,7 +186,11 @@ fn partitions(image: &ClusterImage, evidence: &GroupEvidence) -> Vec<GroupPartit
     let restarts: BTreeMap<_, _> =
         evidence.restarts.iter().map(|it| (place(&it.position), it)).collect();
     let mut places: BTreeSet<_> = commits.keys().chain(restarts.keys()).copied().collect();
-    for topic in subscribed.iter().filter_map(|name| image.topic(name)) {
+    let mut read = subscribed.clone();
+    if evidence.detail.members.is_empty() {
+        read.extend(commits.keys().map(|(topic, _)| *topic));
+    }
+    for topic in read.into_iter().filter_map(|name| image.topic(name)) {
         places.extend(topic.partitions.keys().map(|index| (&*topic.name, *index)));
     }
     let partitions = places.into_iter().filter_map(|place @ (topic, partition)| {

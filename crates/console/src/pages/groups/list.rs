@@ -12,12 +12,7 @@ use futures_util::future::{join, join_all};
 use maud::{Html, html};
 use network::clock;
 
-use super::{
-    MissingReports,
-    examination::ExaminedGroups,
-    inspect, members, topic_links,
-    verdict::{self, GroupPartition},
-};
+use super::{MissingReports, examination::ExaminedGroups, inspect, members, topic_links, verdict};
 use crate::{
     context::PageCx,
     pages::{
@@ -180,9 +175,7 @@ impl GroupListing {
         for row in &mut self.rows {
             if let Some(group) = groups.get(&row.group.id) {
                 examination.with_facts(cx, group, |facts| {
-                    let uncommitted = facts.partitions.iter().filter(|it| !it.is_committed());
-                    row.uncommitted =
-                        uncommitted.map(GroupPartition::waiting).fold(0, i64::saturating_add);
+                    row.uncommitted = facts.uncommitted_count();
                     row.verdicts = Some(verdict::verdicts(facts));
                 });
             }
@@ -197,17 +190,17 @@ impl GroupListing {
         self
     }
 
-    /// Returns the worst verdicts, each after its group's name, and says what could not be checked. `list` is the URL of the rows.
-    pub(in crate::pages) fn headlines(&self, list: &str) -> Vec<Finding> {
-        self.headlines_of(list, |_| true)
+    /// Returns the verdicts that need attention, worst first and each after its group's name, and says what could not be checked.
+    pub(in crate::pages) fn headlines(&self) -> Vec<Finding> {
+        self.headlines_of(|_| true)
     }
 
     /// Returns the headlines for the overview, which has the refusals among the findings on clients.
     pub(in crate::pages) fn headlines_without_refusals(&self) -> Vec<Finding> {
-        self.headlines_of("/groups", |it| it.label != GroupRefusals::LABEL)
+        self.headlines_of(|it| it.label != GroupRefusals::LABEL)
     }
 
-    fn headlines_of(&self, list: &str, is_wanted: fn(&Verdict) -> bool) -> Vec<Finding> {
+    fn headlines_of(&self, is_wanted: fn(&Verdict) -> bool) -> Vec<Finding> {
         let mut findings = Vec::new();
         let mut unchecked = 0_usize;
         for row in &self.rows {
@@ -220,15 +213,16 @@ impl GroupListing {
                 findings.push(finding(it.finding.level, sentence));
             }
         }
-        let mut findings = verdicts::headlines(findings, list);
+        findings.sort_by_key(|it| Reverse(it.level));
+        // The gaps come first, because a page shows only the first findings.
         if 0 < unchecked {
-            findings.push(finding(Level::Unknown, sentence! {
+            findings.insert(0, finding(Level::Unknown, sentence! {
                 "The state of " (counted(unchecked, "group", "groups")) " with members or a lag is not known: there are too many to check, "
                 "or the coordinator has not reported. A group's page checks it."
             }));
         }
         if self.is_partial {
-            findings.push(finding(Level::Unknown, sentence! {
+            findings.insert(0, finding(Level::Unknown, sentence! {
                 "Some groups are missing: a coordinator is loading them, or has more than a list can hold, or runs Apache Kafka and has groups of other kinds."
             }));
         }
@@ -237,7 +231,7 @@ impl GroupListing {
 
     pub(super) fn table(self, cx: &PageCx, empty: Html) -> Html {
         let note = self.note();
-        let findings = self.headlines("/groups");
+        let findings = verdicts::headlines(self.headlines(), "/groups");
         let rate = |rate: Option<f64>| or_dash(rate.map(fmt::rate));
         let table = Table::new(cx, "", self.rows)
             .search(|row| &row.group.id)

@@ -5,6 +5,7 @@
 
 mod assignment;
 mod loss;
+mod standstill;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use super::{
 };
 use crate::{
     pages::{
+        changes::command::ToolCommand,
         transactions::OpenTransactions,
         verdicts::{Verdict, worst},
         words::finding,
@@ -45,6 +47,7 @@ const NAMED: usize = 3;
 
 pub(super) struct GroupFacts<'a> {
     pub(super) now: i64,
+    pub(super) id: &'a str,
     pub(super) kind: &'a str,
     pub(super) state: &'a str,
     pub(super) rates: Option<GroupRates>,
@@ -89,6 +92,8 @@ pub(super) fn verdicts(facts: &GroupFacts<'_>) -> Vec<Verdict> {
     let throttled = facts.throttled().filter(|_| crash_loop.is_none());
     let stuck = facts.stuck().filter(|_| crash_loop.is_none() && throttled.is_none());
     let dropouts = facts.dropouts().filter(|_| crash_loop.is_none());
+    // A standstill names the uncommitted partitions that may be its cause.
+    let uncommitted = facts.uncommitted().filter(|_| crash_loop.is_none() && stuck.is_none());
     let causes = [
         ("no leader", facts.without_leader()),
         ("beyond the end", facts.beyond_end()),
@@ -103,7 +108,7 @@ pub(super) fn verdicts(facts: &GroupFacts<'_>) -> Vec<Verdict> {
     let mut verdicts: Vec<Verdict> = causes.into_iter().filter_map(labeled).collect();
     let gaps = [
         ("not known", facts.unreported()),
-        ("not committed", facts.uncommitted()),
+        ("not committed", uncommitted),
         ("unassigned", facts.unassigned()),
         ("not subscribed", facts.unsubscribed()),
     ];
@@ -197,10 +202,20 @@ impl GroupFacts<'_> {
         time_ms(self.lag() as f64, rates.consumed - rates.produced)
     }
 
+    /// Returns the records in the partitions that have no committed offset.
+    pub(super) fn uncommitted_count(&self) -> i64 {
+        let uncommitted = self.partitions.iter().filter(|it| !it.is_committed());
+        uncommitted.map(GroupPartition::waiting).fold(0, i64::saturating_add)
+    }
+
     fn without_leader(&self) -> Option<Finding> {
         let offline: Vec<_> = self.partitions.iter().filter(|it| it.leader < 0).collect();
         let verb = if offline.len() == 1 { "has" } else { "have" };
-        let sentence = sentence! { "The group cannot read " (links(&offline)) ", which " (verb) " no leader." };
+        let sentence = sentence! {
+            "The group cannot read " (links(&offline)) ", which " (verb) " no leader."
+            [Effect { "Its consumers get no records there, and go on with the other partitions." }
+            Action { "Start the brokers that " [Link("/topics/offline"): "the partitions wait for"] ". " [Command: "sordini leader-election --dry-run"] " names them." }]
+        };
         (!offline.is_empty()).then(|| finding(Level::Critical, sentence))
     }
 
@@ -225,6 +240,8 @@ impl GroupFacts<'_> {
             ": it has reached the last stable offset of " (partition.link())
             [if 1 < held.len() => " and of " (held.len() - 1) " more"]
             ", which a read_committed consumer cannot pass."
+            [Effect { "Its consumers get no later record there until the transaction ends." }
+            Action { "Find the transaction with " [Command: "sordini transactions list"] ", and restart its producer if that hangs." }]
         };
         Some(finding(Level::Warning, sentence))
     }
@@ -237,7 +254,7 @@ impl GroupFacts<'_> {
         let silent_ms = last_ms.filter(|ms| 0 <= *ms).map(|ms| self.now - ms);
         let is_moving =
             self.rates.is_some_and(|it| 0.0 < it.consumed) && silent_ms < Some(6 * PAUSE_MS);
-        let lag = self.lag();
+        let lag = self.backlog();
         let level = if 0 < lag && (!is_moving || self.is_trailing()) {
             Level::Warning
         } else {
@@ -245,10 +262,14 @@ impl GroupFacts<'_> {
         };
         let sentence = sentence! {
             "The group has no members"
-            [if 0 < lag => ", and is " (records(lag)) " behind"]
+            [if 0 < lag => ", and is " (self.behind())]
             [if let Some(ms) = silent_ms => "; its last commit was " (fmt::duration(ms)) " ago"]
             [if is_moving => ", so its consumers have just left or assign partitions to themselves"]
             "."
+            [if level == Level::Warning =>
+                [Effect { "These records wait, until a consumer reads them or retention deletes them." }
+                Action { "Start the group's consumers. If it is obsolete, delete it with " [Command: (self.tool("--delete"))] "." }]
+            ]
         };
         Some(finding(level, sentence))
     }
@@ -258,7 +279,11 @@ impl GroupFacts<'_> {
             return None;
         }
         if self.state == "NotReady" {
-            let sentence = sentence! { "The group has no tasks to assign: a topic of its topology is missing, or has the wrong number of partitions." };
+            let sentence = sentence! {
+                "The group has no tasks to assign: a topic of its topology is missing, or has the wrong number of partitions."
+                [Effect { "The application processes nothing." }
+                Action { "The application's log names the topic. Compare it with the " [Link("/topics"): "topics"] " of " [Command: "sordini topics --describe"] "." }]
+            };
             return Some(finding(Level::Warning, sentence));
         }
         let awaited: Vec<_> = self.members.iter().filter(|it| it.facts.is_awaited).collect();
@@ -271,44 +296,10 @@ impl GroupFacts<'_> {
                 " (" (it.cause) ")"
             ]
             "."
+            [Effect { "Some of its partitions, or all, are not read until the rebalance ends." }
+            Action { "That usually takes seconds. If it lasts, restart the members that it waits for. " [Command: (self.tool("--describe --members"))] " lists all." }]
         };
         Some(finding(Level::Warning, sentence))
-    }
-
-    /// Finds consumers that start at one offset again and again. Members that join a new group one by one do so too, but they soon commit.
-    fn crash_loop(&self) -> Option<Finding> {
-        let looping = self.partitions.iter().filter(|it| !it.is_at_transaction()).filter_map(|it| {
-            let restart = it.restart.as_ref()?;
-            let has_waited = matches!(it.log?.next, NextRecord::Record { timestamp, .. } if timestamp <= restart.since_ms);
-            let has_lasted = self.members.is_empty() || self.pause_max_ms() <= self.now - restart.since_ms;
-            // Without a commit only a recent restart counts, because a healthy consumer that begins at the end starts there each time.
-            let is_telling = it.is_committed() || self.now - restart.since_ms < LOOP_MS;
-            (has_waited && has_lasted && is_telling).then_some((it, restart))
-        });
-        let looping: Vec<_> = looping.collect();
-        // The partition with the most starts is named, because a consumer that dies there may not get to its other partitions.
-        let (partition, restart) = looping
-            .iter()
-            .max_by_key(|(it, restart)| (restart.count, it.is_committed(), it.lag()))?;
-        let at = LogPosition { offset: partition.next_offset()?, ..restart.position.clone() };
-        let others: Vec<_> =
-            looping.iter().map(|it| it.0).filter(|it| !std::ptr::eq(*it, *partition)).collect();
-        let sentence = sentence! {
-            "Consumers have started " (restart.count) " times at " (partition.record(at.offset)) " and never got past it, last at "
-            (fmt::time(restart.last_ms)) ". If they fail on this record, stop them and skip it. "
-            [Muted:
-                "A consumer commits whole batches, so the record that it fails on may be a later one"
-                [if !others.is_empty() => ", or the first unread one of " (links(&others))]
-                "."
-                [if !partition.is_committed() =>
-                    " The group has no offset there. Consumers that begin at the end, by " [Code: "auto.offset.reset=latest"]
-                    ", look the same, and would read the whole partition after a skip."
-                ]
-            ]
-            ((self.skip)(&at))
-        };
-        let level = if partition.is_committed() { Level::Critical } else { Level::Warning };
-        Some(finding(level, sentence))
     }
 
     /// Finds a member that keeps dropping out. It loses its work since the last commit each time, and a slow one may never get to commit.
@@ -335,6 +326,8 @@ impl GroupFacts<'_> {
             [if last.member.is_empty() => { "they have" } else { (last.member) " has" }]
             " done so " (count) " times, last at " (fmt::time(last.time_ms)) " (" (last.cause) "). "
             [Muted: "A member drops out when it crashes, or takes longer than " [Code: "max.poll.interval.ms"] " between two polls."]
+            [Effect { "Each time the group rebalances, and the records since the last commit are processed again." }
+            Action { "Read that member's log. If it is only slow, lower its " [Code: "max.poll.records"] ". " [Command: (self.tool("--describe --members"))] " lists the members." }]
         }))
     }
 
@@ -342,33 +335,10 @@ impl GroupFacts<'_> {
         let throttled: Vec<_> = self.members.iter().filter(|it| it.is_throttled).collect();
         (!throttled.is_empty() && 0 < self.lag()).then(|| finding(Level::Warning, sentence! {
             "The group is throttled: a " [Link("/access/quotas"): "quota"] " delays the fetches of " (names(&throttled))
-            ", and it is " (records(self.lag())) " behind."
+            ", and it is " (self.behind()) "."
+            [Effect { "Its consumers get their records late." }
+            Action { "Raise " [Code: "consumer_byte_rate"] ". " [Command: "sordini configs --describe --entity-type users"] " lists the users' quotas." }]
         }))
-    }
-
-    fn stuck(&self) -> Option<Finding> {
-        let standing = self.unread().filter(|it| self.pause_max_ms() <= it.commit.standing_ms);
-        let standing: Vec<_> = standing.filter(|it| !it.is_at_transaction()).collect();
-        let longest = standing.iter().max_by_key(|it| (it.commit.standing_ms, it.lag()));
-        let partition = longest.filter(|_| self.state == "Stable")?;
-        let offset = partition.next_offset()?;
-        let standing_ms = partition.commit.standing_ms;
-        let owner = partition.owner.and_then(|owner| self.members.get(owner));
-        let sentence = sentence! {
-            "The group is stuck on " (partition.record(offset)) ": "
-            (match owner { Some(owner) => sentence! { (owner.name()) }, None => sentence! { "it" } })
-            " has not committed this record for at least " (fmt::duration(standing_ms))
-            [if 1 < standing.len() => ", and " (standing.len()) " partitions stand still in all"]
-            ". "
-            [Muted:
-                "A consumer commits whole batches, so the record that it fails on may be a later one."
-                [if self.rates.is_some_and(|it| 0.0 < it.consumed) =>
-                    " The group has lately committed other records, so it may only be too slow to get to this one."
-                ]
-                [if standing_ms < 6 * PAUSE_MS && self.usual_standing_ms == 0 => " A healthy consumer that commits only once a minute would look the same so far."]
-            ]
-        };
-        Some(finding(Level::Critical, sentence))
     }
 
     /// A broker cannot tell a consumer that is stuck on its first record from one that began at the end and has got nothing since. So
@@ -401,6 +371,10 @@ impl GroupFacts<'_> {
                 " may have begun at the end, by " [Code: "auto.offset.reset=latest"] ", and have nothing to commit yet. "
                 [Muted: "A consumer that does not get past " (first) " looks the same."]
             }]
+            [if is_overdue =>
+                [Effect { "After a restart, the consumer begins there as its " [Code: "auto.offset.reset"] " says, and skips or repeats these records." }
+                Action { "Read the consumer's log, and check that it commits. " [Command: (self.tool("--describe"))] " shows its offsets." }]
+            ]
         };
         Some(finding(if is_overdue { Level::Warning } else { Level::Info }, sentence))
     }
@@ -424,8 +398,11 @@ impl GroupFacts<'_> {
                 "no partitions",
                 Level::Warning,
                 sentence! {
-                    "No member is assigned a partition. Compare the names and patterns that the members "
-                    "subscribe to with the " [Link("/topics"): "topics"] "."
+                    "No member is assigned a partition."
+                    [Effect { "The consumers get no records, and no error." } Action {
+                        "Compare the names and patterns that the members subscribe to with the " [Link("/topics"): "topics"] " of "
+                        [Command: "sordini topics --list"] "."
+                    }]
                 },
             ),
             _ if self.partitions.is_empty() => (
@@ -444,7 +421,11 @@ impl GroupFacts<'_> {
             None if self.is_trailing() && 0.0 < consumed => (
                 "too slow",
                 Level::Warning,
-                sentence! { "The group is too slow: " (speeds) ", and it is " (records(lag)) " behind." },
+                sentence! {
+                    "The group is too slow: " (speeds) ", and it is " (self.behind()) "."
+                    [Effect { "Its consumers get their records ever later." }
+                    Action { "Add consumers, up to one for each partition, or speed them up. " [Command: (self.tool("--describe"))] " shows each partition's lag." }]
+                },
             ),
             None if lag == 0 => {
                 ("not behind", Level::Good, sentence! { (not_behind) "no record waits." })
@@ -479,6 +460,28 @@ impl GroupFacts<'_> {
 
     fn lag(&self) -> i64 {
         self.unread().filter_map(GroupPartition::lag).fold(0, i64::saturating_add)
+    }
+
+    /// Returns the lag with the records in the partitions that the group has never committed in. A group without any commit may begin at
+    /// the end, so it has no backlog.
+    fn backlog(&self) -> i64 {
+        let has_commit = self.partitions.iter().any(GroupPartition::is_committed);
+        self.lag().saturating_add(if has_commit { self.uncommitted_count() } else { 0 })
+    }
+
+    /// Describes the backlog, as in `12 records behind`.
+    fn behind(&self) -> Sentence {
+        let uncommitted = self.backlog() - self.lag();
+        sentence! {
+            (records(self.backlog())) " behind"
+            [if 0 < uncommitted => ", " (fmt::count(uncommitted)) " of them in partitions without a commit"]
+        }
+    }
+
+    /// Returns a command of the tool for this kind of group.
+    fn tool(&self, words: &'static str) -> ToolCommand {
+        let name = if self.kind == "streams" { "streams-groups" } else { "groups" };
+        ToolCommand::bare(name).words(words).option("group", self.id)
     }
 
     fn is_trailing(&self) -> bool {

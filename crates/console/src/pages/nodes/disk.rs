@@ -9,6 +9,7 @@ use super::survey::SurveyedBroker;
 use crate::{
     context::PageCx,
     pages::{
+        changes::command::ToolCommand,
         topics::{health::config_of, is_internal},
         verdicts::Verdict,
         words::{finding, first_of, node, or_dash, rate_key},
@@ -56,13 +57,18 @@ impl<'a> Disk<'a> {
         let id = self.node;
         let path = &self.directory.path;
         let Some(space) = self.directory.space else {
-            let sentence = sentence! { (node(id)) " has a log directory that has failed: " [Code: (path)] ". Its replicas are offline until the node restarts." };
+            let sentence = sentence! {
+                (node(id)) " has a log directory that has failed: " [Code: (path)] ". Its replicas are offline until the node restarts."
+                [Effect { "Reads and writes fail in those of its partitions that have no other replica in sync." }
+                Action { "The node's log and " [Command: "dmesg"] " have the error. Repair or replace the disk, and restart the node." }]
+            };
             return Some(finding(Level::Critical, sentence));
         };
         if self.is_full {
             let sentence = sentence! {
                 (node(id)) " refuses producers in " [Code: (path)] ", which has only " (fmt::bytes(space.usable_bytes)) " of "
-                (fmt::bytes(space.total_bytes)) " free. Delete a topic, shorten a retention or enlarge the disk. Writes then resume by themselves."
+                (fmt::bytes(space.total_bytes)) " free."
+                [Effect { "Writes to its partitions fail, and reads go on." } Action { (self.remedy()) " Writes then resume by themselves." }]
             };
             return Some(finding(Level::Critical, sentence));
         }
@@ -79,8 +85,16 @@ impl<'a> Disk<'a> {
                 " The disk is full in " (roughly(left_ms)) " if it keeps the growth of the last "
                 (fmt::duration(trend.over_ms)) ", " (fmt::byte_rate(trend.per_second)) "."
             ]
+            [Effect { "Clients notice nothing yet. Writes to its partitions fail when the disk is full." } Action { (self.remedy()) }]
         };
         Some(finding(level, sentence))
+    }
+
+    fn remedy(&self) -> Sentence {
+        sentence! {
+            "Delete a topic, shorten a retention or enlarge the disk. The page of node " (link::node(self.node)) " and "
+            [Command: "sordini log-dirs --describe --broker-list " (self.node)] " show what takes the space."
+        }
     }
 
     fn used_share(&self) -> Option<f64> {
@@ -206,6 +220,29 @@ pub(crate) fn explain(
             [Link(ui::url("/topic/tiered", &[("name", topic)])): "remote storage"] " since " (fmt::time(since))
             ". Only copied segments leave the disk."
         },
+    };
+    let action = match obstacle.cause {
+        ObstacleCause::UnlimitedRetention | ObstacleCause::ActiveSegment { .. } => {
+            return Some(Verdict::new(label, finding(level, sentence)));
+        }
+        ObstacleCause::FutureTimestamp { .. } => sentence! {
+            "Correct the producer's clock. To free the space, set " [Code: "retention.bytes"] ", or use " [Command: "sordini delete-records"] "."
+        },
+        ObstacleCause::Uncleanable => sentence! {
+            [Command: (ToolCommand::bare("scrub").option("topic", topic))] " finds and repairs a damaged segment."
+        },
+        ObstacleCause::CleanerStopped => sentence! {
+            "Read the node's log, check " [Code: "log.cleaner.enable"] " with " [Command: "sordini configs --describe --all --broker " (id)] ", and restart the node."
+        },
+        ObstacleCause::OpenTransaction { .. } => sentence! {
+            "Find the transaction with " [Command: "sordini transactions list"] ", and restart its producer."
+        },
+        ObstacleCause::LateCopies { .. } => sentence! {
+            "Check the bucket and the copy quota. The log of node " (link::node(id)) " has the bucket's errors."
+        },
+    };
+    let sentence = sentence! {
+        (sentence) [Effect { "The topic grows, and writes fail when the disk is full." } Action { (action) }]
     };
     Some(Verdict::new(label, finding(level, sentence)))
 }

@@ -8,13 +8,14 @@ use super::{
 use crate::{
     pages::{
         events::sentence::nodes,
+        topics::health::PartitionHealth,
         words::{counted, finding, list, node, with_names},
     },
     reports::{
         history::{REFUSED_CONNECTIONS, STEP_MS},
         status::NodeStatus,
     },
-    ui::{self, Finding, Level, Sentence, fmt},
+    ui::{self, Finding, Level, Sentence, fmt, link},
 };
 
 const CERTIFICATE_NOTICE_MS: i64 = 7 * 86_400_000;
@@ -40,9 +41,7 @@ pub(super) fn of_node(survey: &NodeSurvey, id: i32) -> Vec<Finding> {
     let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
     if let Some(broker) = broker {
         findings.extend(stop_reason(id, broker, survey.now));
-        let warning =
-            |why| finding(Level::Warning, sentence! { (node(id)) " warns that " (why) "." });
-        findings.extend(broker.address_warnings.iter().map(warning));
+        findings.extend(broker.address_warnings.iter().map(|why| wrong_address(id, why)));
         findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
         findings.extend(broker.scrubs.iter().filter_map(|it| scrub::finding_of(id, it)));
         findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
@@ -83,8 +82,17 @@ pub(super) fn of_quorum(quorum: &QuorumView) -> Option<Finding> {
             sentence! { "The controller quorum has no majority: the active controller hears from " (responding) " of " (voters.len()) " voters." }
         }
     };
-    let effect = " Until that changes, no broker takes over from one that fails, and the partitions' state on this page may be old.";
-    Some(finding(Level::Critical, sentence! { (cause) (effect) }))
+    let sentence = sentence! {
+        (cause) " Until that changes, the partitions' state that is shown may be old."
+        [Effect {
+            "Reads and writes fail in every partition whose leader is down, because no other broker can take over. Writes fail too where "
+            "another replica is down, and groups may be unable to join or to commit. No topic, setting or ACL can be changed."
+        } Action {
+            "Start the controllers that are down, and read the log of one that does not stay up. "
+            [Command: "sordini metadata-quorum describe --status"] " succeeds as soon as a majority is back."
+        }]
+    };
+    Some(finding(Level::Critical, sentence))
 }
 
 fn absence(survey: &NodeSurvey, id: i32, broker: &SurveyedBroker) -> Option<Finding> {
@@ -98,6 +106,10 @@ fn absence(survey: &NodeSurvey, id: i32, broker: &SurveyedBroker) -> Option<Find
             [if let Some(since) = survey.fenced_at(id) => " since " (fmt::time(since))]
             [for (state, count) in troubled() => "; " (state.clause(*count))]
             "."
+            [Effect { (troubled().next().map_or(PartitionHealth::Healthy, |(state, _)| *state).effect()) } Action {
+                [if broker.silence.is_none() => { "The node runs, so read its log for what it waits for." } else { (restart(id)) }]
+                " If it is lost for good, " [Command: "sordini cluster decommission --id " (id)] " copies its replicas to other brokers."
+            }]
         };
         return Some(finding(level.unwrap_or(Level::Warning), sentence));
     }
@@ -107,12 +119,29 @@ fn absence(survey: &NodeSurvey, id: i32, broker: &SurveyedBroker) -> Option<Find
         let sentence = sentence! {
             (node(id)) " does not respond (" (reason.trim_end_matches('.')) "). It is not fenced yet, and leads "
             (counted(leaders, "partition", "partitions")) "."
+            [Effect {
+                [if 0 < leaders => "If the node is down, reads and writes fail in the partitions that it leads. "]
+                "Writes with " [Code: "acks=all"] " wait for its replicas, and may time out. That lasts until a controller fences it."
+            } Action { (restart(id)) }]
         };
         let level = if 0 < leaders { Level::Critical } else { Level::Warning };
         return Some(finding(level, sentence));
     }
     let stopping = sentence! { (node(id)) " is shutting down, and hands over its partitions." };
     broker.is_stopping.then(|| finding(Level::Info, stopping))
+}
+
+fn restart(id: i32) -> Sentence {
+    sentence! { "Check the machine of node " (link::node(id)) " and its network, read the end of the node's log, and start it if it has stopped." }
+}
+
+fn wrong_address(id: i32, why: &str) -> Finding {
+    let sentence = sentence! {
+        (node(id)) " warns that " (why) "."
+        [Effect { "Clients may get the cluster's metadata, and then fail to reach this node." }
+        Action { "Compare " [Command: "sordini cluster list-endpoints"] " with the addresses that clients can reach, and correct " [Code: "advertised.listeners"] "." }]
+    };
+    finding(Level::Warning, sentence)
 }
 
 /// Says why a node has stopped, as far as it has told the others.
@@ -122,6 +151,7 @@ fn stop_reason(id: i32, broker: &SurveyedBroker, now: i64) -> Option<Finding> {
     if let Some(why) = &state.failure {
         let sentence = sentence! {
             (node(id)) " stopped at " (fmt::time(state.at_ms)) " because " (why.trim_end_matches('.')) "." [if is_back => " It runs again."]
+            [if !is_back => (while_stopped())]
         };
         let level = if is_back { Level::Info } else { Level::Critical };
         return (!is_back || now - state.at_ms < FAILURE_SHOWN_MS)
@@ -134,14 +164,22 @@ fn stop_reason(id: i32, broker: &SurveyedBroker, now: i64) -> Option<Finding> {
     let troubles: Vec<_> = troubles
         .map(|(path, trouble)| sentence! { "the directory " [Code: (path)] (trouble) })
         .collect();
-    let sentence = sentence! { (node(id)) " last reported at " (fmt::time(state.at_ms)) ", when " (list(troubles.clone())) "." };
+    let sentence = sentence! { (node(id)) " last reported at " (fmt::time(state.at_ms)) ", when " (list(troubles.clone())) "." (while_stopped()) };
     (broker.silence.is_some() && !troubles.is_empty()).then(|| finding(Level::Warning, sentence))
+}
+
+fn while_stopped() -> Sentence {
+    sentence! {
+        [Effect { "The node serves no client, and its partitions have one replica less." }
+        Action { "Remove this cause first, because the node would meet it again. Then start the node, and wait with " [Command: "sordini cluster health --wait"] "." }]
+    }
 }
 
 fn hang(id: i32, path: &str) -> Finding {
     let sentence = sentence! {
-        (node(id)) " has a directory that hangs: " [Code: (path)] ". Healthy replicas take over its partitions. \
-        Check the file system and its device; the node uses the directory again when it responds."
+        (node(id)) " has a directory that hangs: " [Code: (path)] "."
+        [Effect { "Healthy replicas take over its partitions. Reads and writes fail in those that have no other replica." }
+        Action { "Check the file system and its device, for example with " [Command: "dmesg"] ". The node uses the directory again when it responds." }]
     };
     finding(Level::Critical, sentence)
 }
@@ -160,6 +198,11 @@ fn of_voter(survey: &NodeSurvey, id: i32) -> Option<Finding> {
         },
         (false, _) => return None,
     };
+    let sentence = sentence! {
+        (sentence)
+        [Effect { "Clients notice nothing while a majority of the controllers works." }
+        Action { (restart(id)) " " [Command: "sordini metadata-quorum describe --replication"] " shows when it has caught up." }]
+    };
     Some(finding(Level::Warning, sentence))
 }
 
@@ -170,6 +213,8 @@ fn refused_connections(id: i32, broker: &SurveyedBroker) -> Option<Finding> {
     let sentence = sentence! {
         (node(id)) " has refused connections in the last 5 minutes, about " (format!("{refused:.0}"))
         ". It has reached max.connections, max.connections.per.ip or its limit of open files."
+        [Effect { "New connections to the node fail, and clients retry them." }
+        Action { "Find the application with the most connections among the " [Link("/clients"): "clients"] ". The node's log names the limit, if you must raise it." }]
     };
     (0.0 < rates).then(|| finding(Level::Warning, sentence))
 }
@@ -178,14 +223,29 @@ fn of_replicas(id: i32, status: &NodeStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     if 0 < status.offline_replicas {
         let replicas = counted(status.offline_replicas, "replica", "replicas");
-        let sentence = sentence! { (node(id)) " cannot use " (replicas) ". Its log says why." };
+        let sentence = sentence! { (node(id)) " cannot use " (replicas) "."
+            [Effect { "Reads and writes fail in those of their partitions that have no other replica in sync." }
+            Action { "The node's log says why. " [Command: "sordini topics --describe --under-replicated-partitions"] " names the partitions." }]
+        };
         findings.push(finding(Level::Critical, sentence));
     }
-    let held_up = sentence! { "read_committed consumers wait for it: see the " [Link("/transactions"): "transactions"] "." };
-    let logged = sentence! { "Its log says why." };
-    let grows = sentence! { "Such a log grows. The node's log says why." };
-    let stay = sentence! { "Their segments stay on its disk. Check the bucket, the copy quota and open transactions." };
-    for (affected, problem, effect) in [
+    let held_up = sentence! {
+        [Effect { "Consumers with " [Code: "read_committed"] " get no later record of these partitions." }
+        Action { "Find the " [Link("/transactions"): "transaction"] " with " [Command: "sordini transactions find-hanging --broker-id " (id)] ", and abort it." }]
+    };
+    let logged = sentence! {
+        [Effect { "These replicas leave the ISR. Writes with " [Code: "acks=all"] " fail if too few others remain." }
+        Action { "The node's log says why. " [Command: "sordini topics --describe --under-replicated-partitions"] " shows whether they return." }]
+    };
+    let grows = sentence! {
+        [Effect { "Such a log grows, and consumers that read it from the beginning take ever longer." }
+        Action { "The node's log says why. " [Command: "sordini scrub --topic TOPIC"] " finds and repairs a damaged segment." }]
+    };
+    let stay = sentence! {
+        [Effect { "Clients notice nothing yet. The segments stay on the node's disk, which refuses producers when it is full." }
+        Action { "Check the bucket, the copy quota and the open " [Link("/transactions"): "transactions"] ". The node's log has the bucket's errors." }]
+    };
+    for (affected, problem, advice) in [
         (&status.failed_fetchers, "has stopped following the leader of", logged),
         (&status.uncleanable, "cannot compact", grows),
         (&status.late_transactions, "has a transaction beyond its timeout in", held_up),
@@ -193,7 +253,7 @@ fn of_replicas(id: i32, status: &NodeStatus) -> Vec<Finding> {
     ] {
         if 0 < affected.count {
             let partitions = counted(affected.count, "partition", "partitions");
-            let sentence = sentence! { (node(id)) " " (problem) " " (partitions) (with_names(affected)) " " (effect) };
+            let sentence = sentence! { (node(id)) " " (problem) " " (partitions) (with_names(affected)) (advice) };
             findings.push(finding(Level::Warning, sentence));
         }
     }
@@ -203,8 +263,11 @@ fn of_replicas(id: i32, status: &NodeStatus) -> Vec<Finding> {
 fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
     let mut findings = Vec::new();
     if status.is_cut_off {
-        let sentence =
-            sentence! { (node(id)) " gets no response to its heartbeats from a controller." };
+        let sentence = sentence! {
+            (node(id)) " gets no response to its heartbeats from a controller."
+            [Effect { "The node may give clients old metadata, and writes to the partitions that it leads may fail." }
+            Action { "Check the controllers with " [Command: "sordini metadata-quorum describe --status"] ", and the node's network path to them." }]
+        };
         findings.push(finding(Level::Warning, sentence));
     }
     for (listener, end) in &status.certificates {
@@ -213,7 +276,11 @@ fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
             1..CERTIFICATE_NOTICE_MS => (Level::Warning, " expires"),
             _ => continue,
         };
-        let sentence = sentence! { (node(id)) " has a certificate that" (verb) " at " (fmt::time(*end)) ", on the listener " (listener) "." };
+        let sentence = sentence! {
+            (node(id)) " has a certificate that" (verb) " at " (fmt::time(*end)) ", on the listener " (listener) "."
+            [Effect { "From then on, new connections to this listener fail in the TLS handshake." }
+            Action { "Renew the certificate in the file that " [Code: "ssl.keystore.location"] " names. The node reloads it without a restart." }]
+        };
         findings.push(finding(level, sentence));
     }
     let age = status.registry_age_ms.filter(|age| REGISTRY_AGE_MAX_MS < *age);
@@ -222,6 +289,8 @@ fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
             (node(id)) " has not read the topic of the " [Link(ui::url("/schemas", &[])): "schema registry"] " to its end "
             (match age { Some(age) => sentence! { "for " (fmt::duration(age)) }, None => sentence! { "yet" } })
             ". It serves only the schemas that it knows."
+            [Effect { "Clients cannot register schemas at this node, and cannot decode records that have a newer one." }
+            Action { "See with " [Command: "sordini topics --describe --unavailable-partitions"] " whether the topic has a leader, and read the node's log." }]
         };
         findings.push(finding(Level::Warning, sentence));
     }
@@ -232,7 +301,7 @@ fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::{
-        pages::{nodes::survey::Voter, topics::health::PartitionHealth, words::texts},
+        pages::{nodes::survey::Voter, words::texts},
         reports::history::MetricLine,
     };
 

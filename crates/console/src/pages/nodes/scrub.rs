@@ -15,6 +15,8 @@ pub(super) fn finding_of(id: i32, status: &ScrubStatus) -> Option<Finding> {
     let sentence = sentence! {
         (node(id)) " has " (counted(status.damaged_count, "damaged segment", "damaged segments")) "."
         [for file in status.damaged.iter().take(NAMED_MAX) => " " (file) "."]
+        [Effect { "A consumer that reaches the damage on this node gets an error, until the replica is repaired." }
+        Action { "Start any replica that is away, because the repair copies from another one. " [Command: "sordini scrub --topic TOPIC"] " checks a topic again, and says what stays damaged." }]
     };
     (0 < status.damaged_count).then(|| finding(Level::Critical, sentence))
 }

@@ -1,6 +1,7 @@
 //! The verdicts on topics that need more than the cluster's metadata: on their timestamps, their skew and their disk space.
 
 use std::{
+    cmp::Reverse,
     collections::{HashMap, HashSet},
     mem::discriminant,
 };
@@ -11,10 +12,7 @@ use super::{holders, is_internal};
 use crate::{
     context::PageCx,
     pages::{
-        events::sentence::nodes,
-        groups::MissingReports,
-        nodes::disk,
-        verdicts::{self, Verdict},
+        events::sentence::nodes, groups::MissingReports, nodes::disk, verdicts::Verdict,
         words::finding,
     },
     reports::{
@@ -23,6 +21,9 @@ use crate::{
     },
     ui::{self, Finding, Level, fmt, link},
 };
+
+/// The URL of the list that has the verdicts on all topics.
+pub(in crate::pages) const LIST: &str = "/topics?internal=1&sort=Health";
 
 /// A partition is hot if it has this share of the records, and at least [`HOT_RECORDS_MIN`] of them.
 const HOT_PERCENT: i64 = 80;
@@ -86,15 +87,16 @@ impl TopicChecks {
         verdicts
     }
 
-    /// Returns the worst verdicts that show trouble. [`Self::missing`] says what is not known.
+    /// Returns the verdicts that show trouble, worst first. [`Self::missing`] says what is not known.
     pub(in crate::pages) fn headlines(&self, cx: &PageCx) -> Vec<Finding> {
         let image = cx.image();
         let mut names = Vec::from_iter(self.topics.keys());
         names.sort_unstable();
         let topics = names.into_iter().filter_map(|name| image.topic(name));
         let all = topics.flat_map(|topic| self.verdicts(cx, topic)).map(|it| it.finding);
-        let trouble = all.filter(|it| Level::Warning <= it.level);
-        verdicts::headlines(trouble.collect(), "/topics?internal=1&sort=Health")
+        let mut trouble = Vec::from_iter(all.filter(|it| Level::Warning <= it.level));
+        trouble.sort_by_key(|it| Reverse(it.level));
+        trouble
     }
 }
 
@@ -115,7 +117,8 @@ fn old_timestamp(topic: &str, batch: ExpiredBatch) -> Verdict {
         } else {
             "Their " [Link(producers): "producer"] " has dated them " (fmt::time(batch.timestamp)) "."
         }]
-        " " [Muted: "With " [Code: "message.timestamp.type=LogAppendTime"] " retention counts from a record's arrival."]
+        [Effect { "Consumers may miss these records without any error." }
+        Action { "Correct the producer's timestamps. With " [Code: "message.timestamp.type=LogAppendTime"] " retention counts from a record's arrival." }]
     };
     if is_in_seconds {
         Verdict::new("timestamps in seconds", finding(Level::Critical, sentence))

@@ -92,6 +92,18 @@ impl PartitionHealth {
         ui::badge(self.level(), label)
     }
 
+    /// Says what clients notice if this is the worst state of any partition.
+    pub(crate) fn effect(self) -> &'static str {
+        match self {
+            Self::Healthy => "Clients use the other brokers, and notice nothing.",
+            Self::UnderReplicated => "Reads and writes go on, but the next failure may stop them.",
+            Self::UnderMinIsr => {
+                "Writes with acks=all, the default of producers, fail in these partitions. Consumers get only the records that were committed before."
+            }
+            Self::Offline => "Reads and writes fail in the partitions that have no leader.",
+        }
+    }
+
     /// Describes partitions in this state, as in `14 partitions refuse acks=all`.
     pub(crate) fn clause(self, count: usize) -> String {
         let (one, many) = match self {
@@ -141,19 +153,31 @@ impl HealthSummary {
     /// Returns a finding for each state that is not healthy, worst first.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let sentence = |(state, affected): (&PartitionHealth, &AffectedPartitions)| {
-            let why = match state {
-                PartitionHealth::Offline => " Without a leader, no client can read or write.",
-                PartitionHealth::UnderMinIsr => " The ISR is smaller than min.insync.replicas.",
-                PartitionHealth::UnderReplicated => {
-                    " A replica is away, or does not keep up with its leader."
+            let bring_back = |flag: &str| {
+                sentence! {
+                    [Command: "sordini topics --describe --" (flag)] " shows which " [Link("/nodes"): "brokers"] " the ISRs lack. "
+                    "Start those, or check their disks and their network if they run."
                 }
-                PartitionHealth::Healthy => "",
+            };
+            let (why, action) = match state {
+                PartitionHealth::Offline => (
+                    "",
+                    sentence! {
+                        [Link("/topics/offline"): "See what they wait for."] " " [Command: "sordini leader-election --dry-run"] " says that too. "
+                        "Start those brokers. A forced election can lose records, and is the last resort."
+                    },
+                ),
+                PartitionHealth::UnderMinIsr => (
+                    " The ISR is smaller than min.insync.replicas.",
+                    bring_back("under-min-isr-partitions"),
+                ),
+                PartitionHealth::UnderReplicated | PartitionHealth::Healthy => (
+                    " A replica is away, or does not keep up with its leader.",
+                    bring_back("under-replicated-partitions"),
+                ),
             };
             let clause = state.clause(affected.count);
-            let sentence = sentence! {
-                (clause) (with_names(affected)) (why)
-                [if *state == PartitionHealth::Offline => " " [Link("/topics/offline"): "See what they wait for."]]
-            };
+            let sentence = sentence! { (clause) (with_names(affected)) (why) [Effect { (state.effect()) } Action { (action) }] };
             finding(state.level(), sentence)
         };
         self.troubled.iter().rev().map(sentence).collect()

@@ -23,6 +23,10 @@ impl GroupFacts<'_> {
                     [Code: "auto.offset.reset=latest"] " it then skips their records."
                 ]
             ]
+            [if 0 < waiting =>
+                [Effect { "No consumer gets these records." }
+                Action { "Restart one consumer, which makes the group assign its partitions anew. " [Command: (self.tool("--describe"))] " shows the result." }]
+            ]
         }))
     }
 
@@ -66,6 +70,10 @@ impl GroupFacts<'_> {
             (idle) " of its " (self.members.len()) " members " (if idle == 1 { "has" } else { "have" }) " almost nothing to read. "
             "One key may be hot" [if is_behind => ", or " (owner.name()) " is slower than the others"] ". "
             [Muted: "Only one member can read a partition, so more members do not help."]
+            [if is_behind =>
+                [Effect { "The records of this partition are processed late." }
+                Action { "Give the producer a key that spreads the records, or speed up that member. " [Command: (self.tool("--describe"))] " shows each partition's lag." }]
+            ]
         }))
     }
 }

@@ -5,10 +5,11 @@ use std::cmp::Reverse;
 use super::{GroupFacts, GroupPartition, NAMED, links, time_ms};
 use crate::{
     pages::{
+        changes::command::ToolCommand,
         groups::{records, some_of},
         words::finding,
     },
-    ui::{Finding, Level, fmt, link},
+    ui::{Finding, Level, Sentence, fmt, link},
 };
 
 /// A loss is critical for this long before and after it happens.
@@ -31,6 +32,7 @@ impl GroupFacts<'_> {
             "The group has skipped up to " (records(count)) " that were deleted before it read them, last at " (fmt::time(last_ms)) ": "
             (some_of(ranges, NAMED)) ". "
             [Muted: "With " [Code: "auto.offset.reset=latest"] " it has also skipped the records that the log still had."]
+            [if level == Level::Critical => (self.after_loss())]
         };
         Some(finding(level, sentence))
     }
@@ -47,6 +49,7 @@ impl GroupFacts<'_> {
         let sentence = sentence! {
             "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
             " that the group has not committed can no longer be read."
+            [if !may_be_markers => (self.after_loss())]
         };
         Some(finding(if may_be_markers { Level::Info } else { Level::Critical }, sentence))
     }
@@ -68,6 +71,8 @@ impl GroupFacts<'_> {
                 "A consumer that starts there does what its " [Code: "auto.offset.reset"] " says. "
                 "Once the log has reached the offset, such a consumer skips all earlier records."
             ]
+            [Effect { "The group may miss the records that arrive below its offset." }
+            Action { "Stop the consumers, and move the offset into the log. " [Command: (self.tool("--describe"))] " shows both, and " [Code: "--reset-offsets"] " moves it." }]
         };
         Some(finding(Level::Critical, sentence))
     }
@@ -81,8 +86,24 @@ impl GroupFacts<'_> {
         let sentence = sentence! {
             [if ms <= 0 => { "Retention may delete unread records of " (partition.link()) " at any moment." }
             else { "If nothing changes, retention may delete unread records of " (partition.link()) " in about " (fmt::duration(ms)) "." }]
+            [if level == Level::Critical =>
+                [Effect { "The application would never get these records." } Action {
+                    "Gain time with "
+                    [Command: (ToolCommand::bare("configs").words("--alter --add-config retention.ms=MS").option("topic", &partition.commit.position.topic))]
+                    ", or with a larger " [Code: "retention.bytes"] " if the topic has that limit."
+                }]
+            ]
         };
         Some(finding(level, sentence))
+    }
+
+    fn after_loss(&self) -> Sentence {
+        sentence! {
+            [Effect { "The application never gets these records." } Action {
+                "Have the producers send them again if they are needed, and give the topic a retention that outlasts the group's pauses. "
+                [Command: (self.tool("--describe"))] " shows where the group is now."
+            }]
+        }
     }
 
     /// Estimates the time until the partition loses unread records. The group's rates are shared out among its partitions by their lag.

@@ -70,6 +70,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
     partitions.extend(scene.others);
     let found = verdicts(&GroupFacts {
         now: NOW,
+        id: "g",
         kind: scene.kind,
         state: scene.state,
         rates: scene.rates,
@@ -83,7 +84,12 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         skip: &|at| sentence! { "Skip " (at.offset) },
     });
     let findings: Vec<_> = found.into_iter().map(|it| it.finding).collect();
-    texts(&findings).join(" ")
+    let with_advice = texts(&findings).into_iter().zip(&findings).map(|(text, it)| {
+        let advice = it.sentence.advice();
+        assert!(it.level < Level::Warning || advice.is_some(), "{text}");
+        text + &advice.map(|(_, action)| format!(" {}", action.to_text())).unwrap_or_default()
+    });
+    Vec::from_iter(with_advice).join(" ")
 }
 
 /// A further partition of `t` without a commit. `count` is its records, if its leader has reported.
@@ -260,6 +266,32 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
     };
     assert!(uncommitted(60_000).contains("would read the whole partition after a skip"));
     assert!(!uncommitted(LOOP_MS).contains("have started"));
+}
+
+#[test]
+fn a_record_is_blamed_only_if_no_other_one_waited_for_the_same_consumer() {
+    let beside = |timestamp, is_loop: bool| {
+        verdict(|it| {
+            let position = it.commit.position.clone();
+            let restart =
+                RepeatedStart { position, count: 3, since_ms: NOW - 20_000, last_ms: NOW };
+            it.restart = is_loop.then_some(restart);
+            it.commit.standing_ms = 20_000;
+            let mut other = other(1, Some(0), Some(500));
+            other.log.as_mut().unwrap().next = NextRecord::Record { offset: 0, timestamp };
+            it.others.push(other);
+        })
+    };
+    for is_loop in [true, false] {
+        let both = beside(0, is_loop);
+        assert!(
+            both.contains("record 40 of t-0, record 0 of t-1") && !both.contains("Skip"),
+            "{both}"
+        );
+        // The other record has arrived after the trouble began.
+        let one = beside(NOW, is_loop);
+        assert!(one.contains("--topic t:0 --to-offset 41") && one.contains("Skip 40"), "{one}");
+    }
 }
 
 #[test]
