@@ -100,6 +100,10 @@ impl AvroSchema {
         encoder::from_json(&self.model, json, JsonStyle::Standard)
     }
 
+    pub(crate) fn to_exported_json(&self, payload: &[u8]) -> Result<String> {
+        decoder::to_json(&self.model, payload, JsonStyle::Exported)
+    }
+
     pub(crate) fn to_readable_json(&self, payload: &[u8]) -> Result<String> {
         decoder::to_json(&self.model, payload, JsonStyle::Readable)
     }

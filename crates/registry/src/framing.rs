@@ -62,7 +62,7 @@ pub fn prefix(id: i32, indexes: &[u32]) -> Vec<u8> {
 }
 
 /// Like [`prefix`], for a schema's GUID. Confluent's serializers put this into a header.
-pub fn guid_prefix(guid: Uuid, indexes: &[u32]) -> Vec<u8> {
+fn guid_prefix(guid: Uuid, indexes: &[u32]) -> Vec<u8> {
     with_indexes([&[MAGIC_GUID][..], guid.as_bytes()].concat(), indexes)
 }
 
@@ -98,6 +98,11 @@ impl<'a> FramedPayload<'a> {
             return Err(no_id(header.map(|_| part.header()), header.unwrap_or(data)));
         };
         Ok(Self { id, rest, bare_payload: header.map(|_| data) })
+    }
+
+    /// Whether a header has the id, so that the data is only the payload.
+    pub fn is_in_header(&self) -> bool {
+        self.bare_payload.is_some()
     }
 
     /// Returns the message indexes, which are empty unless `format` is Protobuf, and the payload. Fails if the indexes are malformed.
@@ -140,6 +145,21 @@ fn no_id(header: Option<&str>, bytes: &[u8]) -> InvalidInput {
         Some(magic) => {
             InvalidInput::new(format_args!("no schema id{place}: unknown magic byte {magic:#04x}"))
         }
+    }
+}
+
+impl SchemaId {
+    /// Works like [`prefix`], for an id or a GUID.
+    pub fn prefix(self, indexes: &[u32]) -> Vec<u8> {
+        match self {
+            Self::Id(id) => prefix(id, indexes),
+            Self::Guid(guid) => guid_prefix(guid, indexes),
+        }
+    }
+
+    /// Parses an id or a GUID.
+    pub fn parse(text: &str) -> Option<Self> {
+        text.parse().map(Self::Id).ok().or_else(|| text.parse().map(Self::Guid).ok())
     }
 }
 

@@ -4,7 +4,7 @@
 //! change every other use of it in the binary.
 
 pub(crate) mod output;
-pub(crate) mod tape;
+pub mod tape;
 
 use std::collections::HashMap;
 use std::fmt::{self, Write};

@@ -187,6 +187,14 @@ impl ParsedSchema {
         }
     }
 
+    /// Like [`Self::to_json`], with Avro's decimals as numbers and its UUIDs as text. [`Self::from_readable_json`] reverses it.
+    pub fn to_exported_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String> {
+        match self {
+            Self::Avro(schema) => schema.to_exported_json(payload),
+            Self::Protobuf(_) | Self::Json(_) => self.to_json(indexes, payload),
+        }
+    }
+
     /// Like [`Self::to_json`], for people: Avro's logical types are decoded, and Protobuf's fields with default values are shown.
     pub fn to_readable_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String> {
         match self {

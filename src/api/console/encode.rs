@@ -5,7 +5,7 @@ use console::reports::{
     records::{EncodeQuery, EncodedPayload, SampleQuery},
 };
 use registry::{
-    framing::{SchemaId, prefix},
+    framing::SchemaId,
     schema::{ParsedSchema, SchemaType},
 };
 use schemas::{ReadableSchemas, UnreadableSchema};
@@ -50,8 +50,8 @@ async fn with_registry<R: Send + 'static>(
 
 fn encode(registry: &ReadableSchemas, query: &EncodeQuery) -> Result<EncodedPayload, String> {
     let EncodeQuery { topic, part, schema: name, message, json } = query;
-    let id = name.parse().map(SchemaId::Id).or_else(|_| name.parse().map(SchemaId::Guid));
-    let id = id.map_err(|_| format!("\"{name}\" is neither the id nor the GUID of a schema."))?;
+    let id = SchemaId::parse(name);
+    let id = id.ok_or_else(|| format!("\"{name}\" is neither the id nor the GUID of a schema."))?;
     let schema = registry.schema(&format!("{topic}-{part}"), id).map_err(|err| match err {
         UnreadableSchema::Unknown | UnreadableSchema::Forbidden => {
             format!("There is no schema {id} that you may read.")
@@ -64,10 +64,7 @@ fn encode(registry: &ReadableSchemas, query: &EncodeQuery) -> Result<EncodedPayl
     Ok(EncodedPayload {
         payload: payload
             .map_err(|why| format!("The {part} does not fit the schema {id}: {why}."))?,
-        framing: match id {
-            SchemaId::Id(id) => prefix(id, &indexes),
-            SchemaId::Guid(guid) => registry::framing::guid_prefix(guid, &indexes),
-        },
+        framing: id.prefix(&indexes),
     })
 }
 

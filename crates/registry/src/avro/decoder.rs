@@ -52,8 +52,7 @@ fn decode<O: JsonSink>(model: &AvroModel, payload: &[u8], style: JsonStyle, sink
         sink,
     };
     if model.is_bare() {
-        let logical = LogicalType::of(&model.root, &model.definitions)
-            .filter(|_| style == JsonStyle::Readable);
+        let logical = LogicalType::in_style(style, &model.root, &model.definitions);
         match logical.and_then(|it| it.of_bytes(payload)) {
             Some(json) => decoder.sink.write(json)?,
             None => decoder.sink.write(Latin1Json(payload))?,
@@ -79,8 +78,8 @@ impl<'a, O: JsonSink> AvroDecoder<'a, O> {
         if !spend(&mut self.values_left, 1) {
             return Err(AvroFault::new("too many values for the payload's size"));
         }
-        if self.style == JsonStyle::Readable
-            && let Some(json) = self.logical(ty)
+        if let Some(logical) = LogicalType::in_style(self.style, ty, self.definitions)
+            && let Some(json) = self.logical(logical, ty)
         {
             return self.sink.write(json);
         }
@@ -122,8 +121,7 @@ impl<'a, O: JsonSink> AvroDecoder<'a, O> {
     }
 
     /// Decodes a value of a logical type. Returns `None`, and consumes nothing, if the value has no readable form.
-    fn logical(&mut self, ty: &AvroType) -> Option<Json> {
-        let logical = LogicalType::of(ty, self.definitions)?;
+    fn logical(&mut self, logical: LogicalType, ty: &AvroType) -> Option<Json> {
         let before = self.rest;
         let json = match logical {
             LogicalType::Decimal { size: None, .. } => self.bytes().map(|it| logical.of_bytes(it)),

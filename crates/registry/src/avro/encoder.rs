@@ -42,8 +42,7 @@ pub(super) fn from_json(model: &AvroModel, text: &str, style: JsonStyle) -> Resu
     };
     let json = Json::parse(text)?;
     if model.is_bare() {
-        let logical = LogicalType::of(&model.root, &model.definitions)
-            .filter(|_| style == JsonStyle::Readable);
+        let logical = LogicalType::in_style(style, &model.root, &model.definitions);
         let underlying = logical.map(|it| it.underlying(&json)).transpose()?.flatten();
         if let Some(bytes) = underlying.as_ref().unwrap_or(&json).as_str().and_then(latin1) {
             return Ok(bytes);
@@ -59,8 +58,8 @@ impl AvroEncoder<'_> {
             return Err(AvroFault::too_deep());
         }
         self.spend(scalar_text(json).map_or(1, cost))?;
-        if (self.style, origin) == (JsonStyle::Readable, Origin::Input)
-            && let Some(logical) = LogicalType::of(ty, self.definitions)
+        if origin == Origin::Input
+            && let Some(logical) = LogicalType::in_style(self.style, ty, self.definitions)
             && let Some(underlying) = logical.underlying(json)?
         {
             self.spend(scalar_text(&underlying).map_or(1, cost))?;

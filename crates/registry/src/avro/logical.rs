@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::fault::AvroFault;
 use super::model::{AvroKind, AvroType, NamedBody, NamedType};
 use super::number;
-use crate::json::Json;
+use crate::json::{Json, output::JsonStyle};
 
 /// Only the first properties of a type are looked at, because that happens for each value.
 const PROPERTIES_MAX: usize = 16;
@@ -21,6 +21,7 @@ const SCALE_MAX: u32 = 38;
 pub(super) enum LogicalType {
     /// A decimal, whose `size` is set if its underlying type is a `fixed`.
     Decimal {
+        precision: u32,
         scale: u32,
         size: Option<usize>,
     },
@@ -53,7 +54,8 @@ impl LogicalType {
             (AvroKind::Bytes | AvroKind::Named(_), "decimal") => {
                 let scale =
                     get("scale").map_or(Some(0), number::integer).filter(|it| *it <= SCALE_MAX)?;
-                Self::Decimal { scale, size }
+                let precision = get("precision").and_then(number::integer).unwrap_or(u32::MAX);
+                Self::Decimal { precision, scale, size }
             }
             (_, "uuid") if size == Some(16) => Self::Uuid,
             (AvroKind::Int, "date") => Self::Date,
@@ -68,6 +70,21 @@ impl LogicalType {
             }
             _ => return None,
         })
+    }
+
+    /// Works like [`Self::of`], but returns `None` if the type keeps its underlying form in this style.
+    #[inline(always)]
+    pub(super) fn in_style(
+        style: JsonStyle,
+        ty: &AvroType,
+        definitions: &[NamedType],
+    ) -> Option<Self> {
+        match style {
+            JsonStyle::Standard => None,
+            JsonStyle::Exported => Self::of(ty, definitions)
+                .filter(|it| matches!(it, Self::Decimal { .. } | Self::Uuid)),
+            JsonStyle::Readable => Self::of(ty, definitions),
+        }
     }
 
     /// Converts a value of a type that is an `int` or a `long`.
@@ -116,9 +133,9 @@ impl LogicalType {
         let number = |it: Option<i64>| it.map(|it| Json::Number(it.to_string()));
         let bytes = |it: &[u8]| Json::String(it.iter().copied().map(char::from).collect());
         let (value, expected) = match (self, json) {
-            (Self::Decimal { scale, size }, Json::Number(text)) => (
-                decimal(text, scale, size).as_deref().map(bytes),
-                "a decimal that fits the scale and the size",
+            (Self::Decimal { precision, scale, size }, Json::Number(text)) => (
+                decimal(text, precision, scale, size).as_deref().map(bytes),
+                "a decimal that fits the precision, the scale and the size",
             ),
             // A short string is refused, because as bytes `"12.50"` would be another number.
             (Self::Decimal { .. }, Json::String(text))
@@ -182,12 +199,15 @@ fn in_unit(seconds: i64, nanos: u32, digits: u32) -> Option<i64> {
 }
 
 /// Encodes a decimal as big-endian two's complement, in `size` bytes or else in as few as possible.
-fn decimal(text: &str, scale: u32, size: Option<usize>) -> Option<Vec<u8>> {
+fn decimal(text: &str, precision: u32, scale: u32, size: Option<usize>) -> Option<Vec<u8>> {
     /// The size is bounded, because a schema may claim any.
     const SIZE_MAX: usize = 1024;
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale as usize)?;
     let unscaled: i128 = format!("{whole}{fraction:0<0$}", scale as usize).parse().ok()?;
+    if unscaled.unsigned_abs().checked_ilog10().is_some_and(|it| precision <= it) {
+        return None;
+    }
     let sign = unscaled >> 127;
     let needed = (128 - (unscaled ^ sign).leading_zeros() as usize) / 8 + 1;
     let size = Some(size.unwrap_or(needed)).filter(|it| (needed..=SIZE_MAX).contains(it))?;
@@ -245,6 +265,17 @@ mod tests {
     }
 
     #[test]
+    fn a_decimal_has_no_more_digits_than_its_precision() {
+        let schema = r#"{"type": "bytes", "logicalType": "decimal", "precision": 4, "scale": 2}"#;
+        let schema = AvroSchema::parse(schema, &[]).unwrap();
+        for (json, fits) in
+            [("0", true), ("99.99", true), ("-99.990", true), ("100", false), ("-100.00", false)]
+        {
+            assert_eq!(schema.from_readable_json(json).is_ok(), fits, "{json}");
+        }
+    }
+
+    #[test]
     fn a_value_that_would_be_stored_as_another_is_refused() {
         for (ty, logical, json) in [
             ("\"bytes\"", "decimal", "[1.234]"),
@@ -269,10 +300,10 @@ mod tests {
                 }
             }
             let bytes = (unscaled >> (2 * shift)).to_be_bytes();
-            let Some(Json::Number(text)) = (LogicalType::Decimal { scale: digits, size: None }).of_bytes(&bytes) else {
+            let Some(Json::Number(text)) = (LogicalType::Decimal { precision: 39, scale: digits, size: None }).of_bytes(&bytes) else {
                 panic!("no number");
             };
-            assert_eq!(decimal(&text, digits, Some(16)).unwrap(), bytes, "{text}");
+            assert_eq!(decimal(&text, 39, digits, Some(16)).unwrap(), bytes, "{text}");
         }
     }
 }

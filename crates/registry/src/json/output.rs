@@ -14,6 +14,8 @@ const SIZE_PER_BYTE: usize = 32;
 pub(crate) enum JsonStyle {
     /// The style of the format's specification.
     Standard,
+    /// The standard style, but Avro's decimals and UUIDs are decoded, because other programs can do nothing with their bytes.
+    Exported,
     /// A style for people: Avro's logical types are decoded, and Protobuf's fields are shown even if they have their default values.
     Readable,
 }

@@ -8,7 +8,7 @@ use super::{DEPTH_MAX, Quoted, needs_escape};
 use crate::source::{InvalidInput, Result};
 
 /// A valid JSON text.
-pub(crate) struct JsonTape<'a> {
+pub struct JsonTape<'a> {
     text: &'a str,
     /// The tokens, in the order of the text. An object is followed by its members, each as a name and a value.
     tokens: Vec<TapeToken>,
@@ -16,13 +16,13 @@ pub(crate) struct JsonTape<'a> {
 
 /// A value on a tape. `{}` prints it without spaces.
 #[derive(Clone, Copy)]
-pub(crate) struct TapeValue<'a> {
+pub struct TapeValue<'a> {
     tape: &'a JsonTape<'a>,
     index: usize,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum JsonView<'a> {
+pub enum JsonView<'a> {
     Null,
     Bool(bool),
     /// A number, as it was written.
@@ -47,20 +47,20 @@ pub(crate) enum JsonType {
 
 /// A string as written, without its quotes.
 #[derive(Clone, Copy)]
-pub(crate) struct RawString<'a> {
+pub struct RawString<'a> {
     written: &'a str,
     has_escapes: bool,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct TapeItems<'a> {
+pub struct TapeItems<'a> {
     next: TapeValue<'a>,
     count: usize,
 }
 
 /// An iterator over an object's members. A name may occur more than once.
 #[derive(Clone, Copy)]
-pub(crate) struct TapeMembers<'a>(TapeItems<'a>);
+pub struct TapeMembers<'a>(TapeItems<'a>);
 
 #[derive(Clone, Copy)]
 enum TapeToken {
@@ -96,7 +96,7 @@ struct TapeParser<'a> {
 
 impl<'a> JsonTape<'a> {
     /// Parses RFC 8259. Refuses half a surrogate pair, nesting beyond [`DEPTH_MAX`], and more than `tokens_max` values and names.
-    pub(crate) fn parse(text: &'a str, tokens_max: usize) -> Result<Self> {
+    pub fn parse(text: &'a str, tokens_max: usize) -> Result<Self> {
         if u32::try_from(text.len()).is_err() {
             return Err(InvalidInput::new("the JSON has 4 GiB or more"));
         }
@@ -112,14 +112,14 @@ impl<'a> JsonTape<'a> {
         }
     }
 
-    pub(crate) fn root(&self) -> TapeValue<'_> {
+    pub fn root(&self) -> TapeValue<'_> {
         TapeValue { tape: self, index: 0 }
     }
 }
 
 impl<'a> TapeValue<'a> {
     #[inline(always)]
-    pub(crate) fn view(self) -> JsonView<'a> {
+    pub fn view(self) -> JsonView<'a> {
         let text = |span| self.text(span);
         let items = |list: ListToken| TapeItems {
             next: self.at(self.index + 1),
@@ -226,7 +226,7 @@ impl fmt::Display for TapeValue<'_> {
 
 impl<'a> RawString<'a> {
     #[inline(always)]
-    pub(crate) fn decoded(self) -> Cow<'a, str> {
+    pub fn decoded(self) -> Cow<'a, str> {
         if self.has_escapes {
             Cow::Owned(TapeParser::new(self.written).unescape())
         } else {
