@@ -6,9 +6,9 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
 use contents::{
-    decoding::{RecordContent, ScanSchemas},
     filter::{CandidateRecord, RecordFilter},
-    hit::{HitDetail, HitOutcome, SearchHit},
+    hit::{HitDetail, SearchHit},
+    schemas::ScanSchemas,
 };
 use protocol::{
     batch::{Batch, BatchError, BatchHeader},
@@ -45,7 +45,7 @@ pub struct RecordScanner<'a> {
 pub struct ScanResult {
     /// The part of the span that is still to be scanned.
     pub span: OffsetSpan,
-    /// The matching records. Those of transactions are all marked [`HitOutcome::Committed`], which the caller corrects from the log.
+    /// The matching records. Those of transactions are all marked as committed, which the caller corrects from the log.
     pub hits: Vec<SearchHit>,
     pub counts: ScanCounts,
     /// The place of the last unreadable batch, and the reason.
@@ -155,13 +155,21 @@ impl RecordScanner<'_> {
     }
 
     fn scan_record(&self, header: &BatchHeader, record: RecordView<'_>, found: &mut ScanResult) {
+        // Timestamps need not ascend with offsets, so older records can follow the first one of the time.
+        if self.query.since_ms.is_some_and(|since_ms| record.timestamp < since_ms) {
+            return;
+        }
         let candidate = CandidateRecord::new(record, self.schemas);
         if !self.filter.matches(&candidate) {
             found.counts.undecoded += u64::from(candidate.is_undecided());
         } else if self.query.surplus == SurplusHits::Skip && self.is_full(found) {
             found.counts.skipped += 1;
         } else {
-            let hit = hit(found.span.partition, header, &candidate, self.query.detail);
+            let headers_max = match self.query.detail {
+                HitDetail::Preview => PREVIEW_HEADERS_MAX,
+                HitDetail::Export | HitDetail::Raw => HEADERS_MAX,
+            };
+            let hit = candidate.hit(found.span.partition, header, self.query.detail, headers_max);
             found.hits_size += hit.size();
             found.hits.push(hit);
         }
@@ -222,31 +230,6 @@ fn blocks<'a>(
         if count < BLOCK {
             return Ok(blocks);
         }
-    }
-}
-
-fn hit(
-    partition: i32,
-    header: &BatchHeader,
-    candidate: &CandidateRecord<'_>,
-    detail: HitDetail,
-) -> SearchHit {
-    let record = &candidate.record;
-    let show = |bytes| RecordContent::plain(bytes, candidate.schemas).show(detail);
-    let headers = record.headers().take(match detail {
-        HitDetail::Preview => PREVIEW_HEADERS_MAX,
-        HitDetail::Export | HitDetail::Raw => HEADERS_MAX,
-    });
-    SearchHit {
-        partition,
-        offset: record.offset,
-        timestamp_ms: record.timestamp,
-        key: candidate.key.as_ref().map(|it| it.show(detail)),
-        value: candidate.value.as_ref().map(|it| it.show(detail)),
-        headers: (headers.map(|(name, value)| (show(name), value.map(show)))).collect(),
-        header_count: record.headers().count(),
-        producer_id: header.producer_id,
-        transaction: header.is_transactional().then_some(HitOutcome::Committed),
     }
 }
 

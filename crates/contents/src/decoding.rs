@@ -2,110 +2,41 @@
 
 use std::{
     borrow::Cow,
-    cell::{OnceCell, RefCell},
-    collections::HashMap,
+    cell::{Cell, OnceCell},
     fmt::Write,
-    sync::Arc,
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use protocol::record::RecordView;
 use registry::{
     framing::{FramedPayload, RecordPart, SchemaId},
-    json::Json,
-    schema::{self, ParsedSchema},
-    source::InvalidInput,
+    json::tape::JsonTape,
+    schema::ParsedSchema,
 };
 use serde::de::IgnoredAny;
 
-use crate::hit::{DataFormat, Decoder, Decoders, HitDetail, ShownData};
+use crate::{
+    hit::{DataFormat, Decoder, ExportHints, HitDetail, ShownData},
+    schemas::ScanSchemas,
+};
 
 /// The most bytes of text in a [`HitDetail::Preview`].
 pub const PREVIEW_SIZE_MAX: usize = 16 << 10;
 
-/// No schema decodes a larger payload, because the result takes many times its bytes.
-const PAYLOAD_SIZE_MAX: usize = 1 << 20;
-
-/// A JSON document with more values is not parsed, because each parsed value takes about 100 bytes.
-const JSON_VALUES_MAX: usize = 250_000;
-
-/// The cache of schemas is emptied at this size, because producers choose the ids and could make it grow without bound.
-const CACHED_MAX: usize = 100;
-
-/// A schema, or the reason why the user gets none, as a clause.
-pub type SchemaLookup = Result<Arc<ParsedSchema>, String>;
-
-/// The schemas of one scan. Each is looked up once.
-pub struct ScanSchemas<'a> {
-    look_up: &'a dyn Fn(RecordPart, SchemaId) -> SchemaLookup,
-    /// The lookups so far. The map's key is whether the schema is that of a record's key, and the schema's id.
-    cache: RefCell<HashMap<(bool, SchemaId), SchemaLookup>>,
-    decoders: Decoders,
-}
-
-/// One of a schema's conversions of a payload to JSON.
-type ToJson = fn(&ParsedSchema, &[u32], &[u8]) -> Result<String, InvalidInput>;
+/// A JSON document with more values and names is not parsed, because each takes 12 bytes.
+const JSON_TOKENS_MAX: usize = 1 << 20;
 
 /// A key, a value or a header's value. It is decoded when that is first needed.
-pub struct RecordContent<'a> {
+pub(super) struct RecordContent<'a> {
     pub(super) bytes: &'a [u8],
-    decoder: Decoder,
+    pub(super) decoder: Decoder,
     /// The schema's id and the payload, or `None` if the bytes name no schema or the user has chosen a decoder.
     framed: Option<Result<(RecordPart, FramedPayload<'a>), String>>,
     schemas: &'a ScanSchemas<'a>,
     by_schema: OnceCell<Result<(DataFormat, String), String>>,
     by_decoder: OnceCell<Option<(DataFormat, String)>>,
-    /// The text as JSON, if it is that. The error means that the document has too many values.
-    json: OnceCell<Result<Option<Json>, ()>>,
-}
-
-impl<'a> ScanSchemas<'a> {
-    pub fn new(look_up: &'a dyn Fn(RecordPart, SchemaId) -> SchemaLookup) -> Self {
-        Self { look_up, cache: RefCell::default(), decoders: Decoders::default() }
-    }
-
-    pub fn with_decoders(self, decoders: Decoders) -> Self {
-        Self { decoders, ..self }
-    }
-
-    /// Whether a page may show other text than the record's bytes have. It allocates nothing, so it can run on every record.
-    #[inline]
-    pub fn may_decode(&self, record: &RecordView<'_>) -> bool {
-        let may_be_decoded = |data: Option<&[u8]>| {
-            data.is_some_and(|it| matches!(it, [0 | 1, ..]) || is_integer(it))
-        };
-        self.decoders != Decoders::default()
-            || may_be_decoded(record.value)
-            || may_be_decoded(record.key)
-            || (record.headers())
-                .any(|(name, value)| name.ends_with(b"_schema_id") || value.is_some_and(is_integer))
-    }
-
-    fn decode(
-        &self,
-        part: RecordPart,
-        framed: &FramedPayload<'_>,
-        to_json: ToJson,
-    ) -> Result<(DataFormat, String), String> {
-        let mut cache = self.cache.borrow_mut();
-        if CACHED_MAX <= cache.len() {
-            cache.clear();
-        }
-        let schema = cache.entry((part == RecordPart::Key, framed.id));
-        let schema = schema.or_insert_with(|| (self.look_up)(part, framed.id));
-        let schema = schema.as_ref().map_err(String::clone)?;
-        let (indexes, payload) = framed.split(schema.format()).map_err(|err| err.to_string())?;
-        if PAYLOAD_SIZE_MAX < payload.len() {
-            return Err("the payload is larger than 1 MiB".to_owned());
-        }
-        let format = match schema.format() {
-            schema::SchemaType::Avro => DataFormat::Avro,
-            schema::SchemaType::Protobuf => DataFormat::Protobuf,
-            schema::SchemaType::Json => DataFormat::JsonSchema,
-        };
-        let json = to_json(schema, &indexes, payload);
-        Ok((format, json.map_err(|err| err.to_string())?))
-    }
+    /// Whether the text has turned out to be JSON that is too large or too deep to be parsed.
+    is_unparsable: Cell<bool>,
 }
 
 impl<'a> RecordContent<'a> {
@@ -115,31 +46,22 @@ impl<'a> RecordContent<'a> {
         record: &RecordView<'a>,
         schemas: &'a ScanSchemas<'a>,
     ) -> Option<Self> {
-        let (bytes, decoder) = match part {
-            RecordPart::Key => (record.key?, schemas.decoders.key),
-            RecordPart::Value => (record.value?, schemas.decoders.value),
-        };
-        let mut headers = record.headers();
-        let has_header = headers.any(|it| it.0 == part.header().as_bytes() && it.1.is_some());
-        let may_be_framed =
-            decoder == Decoder::Automatic && (has_header || matches!(bytes, [0 | 1, ..]));
-        let framed = may_be_framed.then(|| FramedPayload::parse(part, bytes, record.headers()));
+        let (bytes, decoder) = schemas.part(part, record)?;
         // A 64-bit number begins like a schema's id. The bytes count as a number if the id is 0, or if a key of 8 bytes does not decode.
         let is_long = |framed: &FramedPayload<'_>| {
             let is_undecodable = || schemas.decode(part, framed, ParsedSchema::to_json).is_err();
             framed.id == SchemaId::Id(0)
                 || (part == RecordPart::Key && bytes.len() == 8 && is_undecodable())
         };
-        let framed = match framed {
-            Some(Ok(framed)) if has_header || !is_long(&framed) => Some(Ok((part, framed))),
-            Some(Err(err)) if has_header => Some(Err(err.to_string())),
-            _ => None,
+        let framed = match schemas.framing(part, record) {
+            Some(Ok(framed)) if !framed.is_in_header() && is_long(&framed) => None,
+            framed => framed.map(|it| it.map(|framed| (part, framed))),
         };
         Some(Self { decoder, framed, ..Self::plain(bytes, schemas) })
     }
 
     /// Wraps bytes that have no schema, whatever they begin with.
-    pub fn plain(bytes: &'a [u8], schemas: &'a ScanSchemas<'a>) -> Self {
+    pub(super) fn plain(bytes: &'a [u8], schemas: &'a ScanSchemas<'a>) -> Self {
         Self {
             bytes,
             decoder: Decoder::Automatic,
@@ -147,7 +69,7 @@ impl<'a> RecordContent<'a> {
             schemas,
             by_schema: OnceCell::new(),
             by_decoder: OnceCell::new(),
-            json: OnceCell::new(),
+            is_unparsable: Cell::new(false),
         }
     }
 
@@ -170,80 +92,109 @@ impl<'a> RecordContent<'a> {
 
     /// Returns a JSON document as a page shows it, such as `AT&T` for `AT\u0026T`, or `None` if it has no needless escapes.
     pub(super) fn unescaped(&self) -> Option<String> {
-        let json = || self.json().map(Json::to_string);
+        let json = || self.json().map(|it| it.root().to_string());
         has_optional_escape(self.bytes).then(json)?
     }
 
-    pub(super) fn json(&self) -> Option<&Json> {
-        let parse = || {
-            let Some(text) = self.text() else {
-                return Ok(None);
-            };
-            let mut separators = memchr::memchr3_iter(b',', b'[', b'{', text.as_bytes());
-            if JSON_VALUES_MAX < text.len() && separators.nth(JSON_VALUES_MAX).is_some() {
-                return Err(());
-            }
-            Ok(Json::parse(text).ok())
-        };
-        self.json.get_or_init(parse).as_ref().ok()?.as_ref()
+    pub(super) fn json(&self) -> Option<JsonTape<'_>> {
+        let text = self.text()?;
+        let tape = JsonTape::parse(text, JSON_TOKENS_MAX).ok();
+        self.is_unparsable.set(tape.is_none() && format_of(text) == DataFormat::Json);
+        tape
     }
 
     /// Whether an attempt to decode the content has failed.
     pub(super) fn has_failed(&self) -> bool {
-        matches!(self.by_schema.get(), Some(Err(_))) || matches!(self.json.get(), Some(Err(())))
+        matches!(self.by_schema.get(), Some(Err(_))) || self.is_unparsable.get()
     }
 
-    pub fn show(&self, detail: HitDetail) -> ShownData {
-        let mut data = ShownData {
-            format: DataFormat::Base64,
-            text: String::new(),
-            is_cut: false,
-            size: self.bytes.len(),
-            schema: None,
-            failure: None,
+    pub(super) fn show(&self, detail: HitDetail) -> ShownData {
+        let base64 = || self.shown(DataFormat::Base64, BASE64_STANDARD.encode(self.bytes));
+        let exported = match (detail, &self.framed) {
+            (HitDetail::Preview, _) => return self.preview(),
+            (HitDetail::Raw, _) => Ok(None),
+            (HitDetail::Export, Some(Ok((part, framed)))) => self.export_by_schema(*part, framed),
+            (HitDetail::Export, _) => self.failure().map_or_else(|| Ok(self.export_plain()), Err),
         };
+        match exported {
+            Ok(data) => data.unwrap_or_else(base64),
+            Err(why) => ShownData { failure: Some(why), ..base64() },
+        }
+    }
+
+    fn preview(&self) -> ShownData {
+        let (format, text): (_, Cow<'_, str>) = match self.text() {
+            Some(text) => (self.decoded().map_or_else(|| format_of(text), |it| it.0), text.into()),
+            None => (DataFormat::Hex, hex(self.bytes).into()),
+        };
+        let kept = cut(&text, PREVIEW_SIZE_MAX);
+        let failure = self.failure();
         let framed = self.framed.as_ref().and_then(|it| it.as_ref().ok());
-        // An export has the standard JSON of its format, which other programs read.
-        let standard = framed.filter(|_| detail == HitDetail::Export);
-        let standard = standard.and_then(|(part, framed)| {
-            self.schemas.decode(*part, framed, ParsedSchema::to_json).ok()
+        ShownData {
+            is_cut: kept.len() < text.len(),
+            schema: framed.filter(|_| failure.is_none()).map(|it| it.1.id.to_string()),
+            failure,
+            ..self.shown(format, kept.to_owned())
+        }
+    }
+
+    /// Returns `None` for a payload that stands for `null`, which an export could not tell from a tombstone.
+    fn export_by_schema(
+        &self,
+        part: RecordPart,
+        framed: &FramedPayload<'_>,
+    ) -> Result<Option<ShownData>, String> {
+        let (format, text) = self.schemas.decode(part, framed, ParsedSchema::to_exported_json)?;
+        if text == "null" {
+            return Ok(None);
+        }
+        let known = self.schemas.schema(part, framed.id)?;
+        let schema = &known.parsed;
+        let (indexes, payload) = framed.split(schema.format()).map_err(|err| err.to_string())?;
+        // Protobuf is never sure to come back, because its encoder writes the entries of a map in any order.
+        let is_protobuf = format == DataFormat::Protobuf;
+        let comes_back = !is_protobuf
+            && schema.from_readable_json(&indexes, &text).is_ok_and(|it| it == payload);
+        let hints = ExportHints {
+            fingerprint: Some(known.fingerprint().to_owned()),
+            message: schema.record_name(&indexes).filter(|_| is_protobuf).map(str::to_owned),
+            original: (!comes_back).then(|| BASE64_STANDARD.encode(self.bytes)),
+        };
+        Ok(Some(ShownData {
+            schema: Some(framed.id.to_string()),
+            hints: Some(hints.into()),
+            ..self.shown(format, text)
+        }))
+    }
+
+    /// Returns `None` if the content is exported as bytes.
+    fn export_plain(&self) -> Option<ShownData> {
+        let text = match self.decoder {
+            Decoder::Integer | Decoder::Float => {
+                let (format, text) = self.decoded().filter(|it| it.0 == DataFormat::Json)?;
+                return Some(self.shown(format, text.to_owned()));
+            }
+            Decoder::Hex => return None,
+            // A guess that the bytes are a number would mislead the programs that read an export.
+            Decoder::Automatic if is_integer(self.bytes) => return None,
+            Decoder::Automatic | Decoder::Text => str::from_utf8(self.bytes).ok()?,
+        };
+        if format_of(text) == DataFormat::Utf8 {
+            // A text with control characters counts as binary, because escapes would make it up to six times as large.
+            let is_binary = text.bytes().any(|it| it < b' ' && !it.is_ascii_whitespace());
+            return (!is_binary).then(|| self.shown(DataFormat::Utf8, text.to_owned()));
+        }
+        let line = in_one_line(text);
+        let hints = (line != text).then(|| {
+            let original = Some(BASE64_STANDARD.encode(self.bytes));
+            Box::new(ExportHints { original, ..ExportHints::default() })
         });
-        let text = match detail {
-            HitDetail::Raw => None,
-            HitDetail::Preview | HitDetail::Export => {
-                data.failure = self.failure();
-                // An export treats a text with control characters as binary, because escapes would make it up to six times as large.
-                let has_escapes =
-                    |text: &&str| text.bytes().any(|it| it < b' ' && !it.is_ascii_whitespace());
-                // An export has the bytes of a guessed integer, because the number would not tell how many bytes it had.
-                let is_guessed = self.decoder == Decoder::Automatic
-                    && standard.is_none()
-                    && is_integer(self.bytes);
-                (standard.as_ref().map(|it| &*it.1).or(self.text())).filter(|text| {
-                    detail == HitDetail::Preview || !(is_guessed || has_escapes(text))
-                })
-            }
-        };
-        let text: Cow<'_, str> = match text {
-            Some(text) => {
-                data.format = (self.decoded()).map_or_else(|| format_of(text), |it| it.0);
-                data.schema =
-                    (framed.filter(|_| data.failure.is_none())).map(|it| it.1.id.to_string());
-                text.into()
-            }
-            None if detail == HitDetail::Preview => {
-                data.format = DataFormat::Hex;
-                hex(self.bytes).into()
-            }
-            None => BASE64_STANDARD.encode(self.bytes).into(),
-        };
-        let kept = match detail {
-            HitDetail::Preview => cut(&text, PREVIEW_SIZE_MAX),
-            HitDetail::Export | HitDetail::Raw => &text,
-        };
-        data.text = kept.to_owned();
-        data.is_cut = kept.len() < text.len();
-        data
+        Some(ShownData { hints, ..self.shown(DataFormat::Json, line.into_owned()) })
+    }
+
+    fn shown(&self, format: DataFormat, text: String) -> ShownData {
+        let size = self.bytes.len();
+        ShownData { format, text, is_cut: false, size, schema: None, failure: None, hints: None }
     }
 
     fn failure(&self) -> Option<String> {
@@ -259,9 +210,17 @@ impl<'a> RecordContent<'a> {
         let framed = self.framed.as_ref()?;
         Some(self.by_schema.get_or_init(|| {
             let (part, framed) = framed.as_ref().map_err(String::clone)?;
-            let decoded = self.schemas.decode(*part, framed, ParsedSchema::to_readable_json);
-            decoded.map_err(|why| format!("schema {}: {why}", framed.id))
+            self.schemas.decode(*part, framed, ParsedSchema::to_readable_json)
         }))
+    }
+}
+
+/// Returns valid JSON without line breaks, which are always between two tokens, and without the spaces around it.
+pub(super) fn in_one_line(json: &str) -> Cow<'_, str> {
+    let json = json.trim_ascii();
+    match memchr::memchr2(b'\n', b'\r', json.as_bytes()) {
+        Some(_) => json.replace(['\n', '\r'], " ").into(),
+        None => json.into(),
     }
 }
 
@@ -291,7 +250,7 @@ fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(DataFormat, String)> {
 }
 
 /// Whether the bytes have the size of an `Integer` or a `Long`, and are no text.
-fn is_integer(bytes: &[u8]) -> bool {
+pub(super) fn is_integer(bytes: &[u8]) -> bool {
     let is_binary = |c: char| c.is_control() && !c.is_ascii_whitespace();
     matches!(bytes.len(), 4 | 8) && str::from_utf8(bytes).map_or(true, |it| it.contains(is_binary))
 }

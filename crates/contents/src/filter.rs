@@ -11,25 +11,31 @@
 //! ```
 //!
 //! A text or a regex looks at the key, the value and the headers. It finds what a page shows of them.
+//!
+//! A term is undecided if its field cannot be decoded, or if its regex is given up. Its negation is undecided too, and a record matches
+//! only if the whole filter is known to hold.
 
 mod parser;
 
 use std::ops::Range;
 
 use memchr::memmem::Finder;
-use protocol::{partitioner, record::RecordView};
+use protocol::{batch::BatchHeader, partitioner, record::RecordView};
 use registry::framing::RecordPart;
 
 use super::{
-    decoding::{RecordContent, ScanSchemas, has_optional_escape},
+    decoding::{RecordContent, has_optional_escape},
     field::{EQUAL, FieldTest, PathStep},
+    hit::{HitDetail, HitOutcome, SearchHit},
     pattern::{BoundedRegex, RegexBudget},
+    schemas::ScanSchemas,
 };
 
 /// The parsed filter of a search. The empty filter matches every record.
 #[derive(Debug)]
 pub struct RecordFilter {
     condition: Condition,
+    hint: Option<String>,
 }
 
 /// The reason why a text is not a valid filter.
@@ -61,16 +67,21 @@ enum FilterTerm {
 
 /// A record under examination.
 pub struct CandidateRecord<'a> {
-    pub record: RecordView<'a>,
-    pub key: Option<RecordContent<'a>>,
-    pub value: Option<RecordContent<'a>>,
-    pub schemas: &'a ScanSchemas<'a>,
+    record: RecordView<'a>,
+    key: Option<RecordContent<'a>>,
+    value: Option<RecordContent<'a>>,
+    schemas: &'a ScanSchemas<'a>,
     budget: RegexBudget,
 }
 
 impl RecordFilter {
     pub fn parse(text: &str) -> Result<Self, FilterError> {
         parser::parse(text)
+    }
+
+    /// Returns a likely reason why the filter finds nothing, in whole sentences.
+    pub fn hint(&self) -> Option<&str> {
+        self.hint.as_deref()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -90,19 +101,31 @@ impl RecordFilter {
     }
 
     pub fn matches(&self, candidate: &CandidateRecord<'_>) -> bool {
-        self.condition.holds(candidate)
+        self.condition.holds(candidate) == Some(true)
     }
 }
 
 impl Condition {
-    fn holds(&self, candidate: &CandidateRecord<'_>) -> bool {
-        match self {
-            Self::Any(any) => any.iter().any(|it| it.holds(candidate)),
-            Self::All(all) => all.iter().all(|it| it.holds(candidate)),
-            // A regex that has run out of budget might have matched, so its negation does not hold.
-            Self::Not(inner) => !inner.holds(candidate) && !candidate.budget.has_failed(),
-            Self::Term(term) => term.holds(candidate),
+    /// Returns `None` if the condition is undecided.
+    fn holds(&self, candidate: &CandidateRecord<'_>) -> Option<bool> {
+        let (inner, decisive) = match self {
+            Self::Any(any) => (any, true),
+            Self::All(all) => (all, false),
+            Self::Not(inner) => return inner.holds(candidate).map(|it| !it),
+            Self::Term(term) => {
+                return term
+                    .holds(candidate)
+                    .filter(|holds| *holds || !candidate.budget.has_failed());
+            }
+        };
+        let mut is_decided = true;
+        for condition in inner {
+            match condition.holds(candidate) {
+                Some(holds) if holds == decisive => return Some(decisive),
+                holds => is_decided &= holds.is_some(),
+            }
         }
+        is_decided.then_some(!decisive)
     }
 
     fn may_hold_within(&self, records: &[u8]) -> bool {
@@ -134,18 +157,18 @@ impl Condition {
 }
 
 impl FilterTerm {
-    fn holds(&self, candidate: &CandidateRecord<'_>) -> bool {
+    fn holds(&self, candidate: &CandidateRecord<'_>) -> Option<bool> {
         let budget = &candidate.budget;
         match self {
-            Self::Text(spellings) => candidate.has_text(|text| contains(spellings, text)),
-            Self::Regex(regex) => candidate.has_text(|text| regex.is_match(text, budget)),
+            Self::Text(spellings) => Some(candidate.has_text(|text| contains(spellings, text))),
+            Self::Regex(regex) => Some(candidate.has_text(|text| regex.is_match(text, budget))),
             Self::Field(RecordPart::Key, path, test) => {
                 test.holds(candidate.key.as_ref(), path, budget)
             }
             Self::Field(RecordPart::Value, path, test) => {
                 test.holds(candidate.value.as_ref(), path, budget)
             }
-            Self::Header(name, test) => candidate.has_header(name, test),
+            Self::Header(name, test) => Some(candidate.has_header(name, test)),
         }
     }
 }
@@ -164,6 +187,30 @@ impl<'a> CandidateRecord<'a> {
     /// Whether the filter has not seen all of the record, because decoding has failed or a regex was given up.
     pub fn is_undecided(&self) -> bool {
         self.budget.has_failed() || self.contents().any(RecordContent::has_failed)
+    }
+
+    /// Decodes the record with its first `headers_max` headers. A record of a transaction is marked as committed.
+    pub fn hit(
+        &self,
+        partition: i32,
+        header: &BatchHeader,
+        detail: HitDetail,
+        headers_max: usize,
+    ) -> SearchHit {
+        let record = &self.record;
+        let show = |bytes| RecordContent::plain(bytes, self.schemas).show(detail);
+        let headers = record.headers().take(headers_max);
+        SearchHit {
+            partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp,
+            key: self.key.as_ref().map(|it| it.show(detail)),
+            value: self.value.as_ref().map(|it| it.show(detail)),
+            headers: (headers.map(|(name, value)| (show(name), value.map(show)))).collect(),
+            header_count: record.headers().count(),
+            producer_id: header.producer_id,
+            transaction: header.is_transactional().then_some(HitOutcome::Committed),
+        }
     }
 
     fn contents(&self) -> impl Iterator<Item = &RecordContent<'a>> {
@@ -190,8 +237,10 @@ impl<'a> CandidateRecord<'a> {
             .map(|(_, value)| value.map(|it| RecordContent::plain(it, self.schemas)))
             .peekable();
         match named.peek() {
-            None => test.holds(None, &[], &self.budget),
-            Some(_) => named.any(|value| test.holds(value.as_ref(), &[], &self.budget)),
+            None => test.holds(None, &[], &self.budget) == Some(true),
+            Some(_) => {
+                named.any(|value| test.holds(value.as_ref(), &[], &self.budget) == Some(true))
+            }
         }
     }
 }
@@ -206,5 +255,7 @@ fn crc32(bytes: &[u8]) -> u32 {
     !(bytes.iter()).fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
 }
 
+#[cfg(test)]
+mod model;
 #[cfg(test)]
 mod tests;

@@ -37,6 +37,17 @@ pub struct ShownData {
     pub schema: Option<String>,
     /// The reason why the data could not be decoded.
     pub failure: Option<String>,
+    pub hints: Option<Box<ExportHints>>,
+}
+
+/// The facts that an export needs besides the text, so that the data can be written again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportHints {
+    pub(crate) fingerprint: Option<String>,
+    /// The full name of the Protobuf message.
+    pub(crate) message: Option<String>,
+    /// The data in Base64, if the text may not give it back.
+    pub(crate) original: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +98,8 @@ impl SearchHit {
         let headers = self.headers.iter();
         let headers = headers.flat_map(|(name, value)| std::iter::once(name).chain(value));
         let all = self.key.iter().chain(&self.value).chain(headers);
-        all.map(|data| size_of::<ShownData>() + data.text.len()).sum()
+        let original = |data: &ShownData| Some(data.hints.as_ref()?.original.as_ref()?.len());
+        all.map(|data| size_of::<ShownData>() + data.text.len() + original(data).unwrap_or(0)).sum()
     }
 }
 

@@ -23,9 +23,9 @@ use console::{
     slots::Slot,
 };
 use contents::{
-    decoding::ScanSchemas,
     filter::RecordFilter,
     hit::{Decoders, HitOutcome, SearchHit},
+    schemas::ScanSchemas,
 };
 use host::{process::workers::block_in_place, request::Error};
 use network::{clock, task};

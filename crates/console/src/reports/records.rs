@@ -31,6 +31,8 @@ pub struct BoundsReport {
 pub struct ScanQuery {
     pub topic: String,
     pub filter: String,
+    /// Records before this time are no hits. It is in milliseconds since the epoch.
+    pub since_ms: Option<i64>,
     pub spans: Vec<OffsetSpan>,
     pub order: ScanOrder,
     pub detail: HitDetail,

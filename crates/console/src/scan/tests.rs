@@ -11,6 +11,7 @@ fn query(filter: &str, order: ScanOrder, hits_max: usize) -> ScanQuery {
     ScanQuery {
         topic: String::new(),
         filter: filter.to_owned(),
+        since_ms: None,
         spans: Vec::new(),
         order,
         detail: HitDetail::Preview,

@@ -2,6 +2,7 @@
 //!
 //! People paste log lines, paths and pieces of JSON. A term that is not clearly a field, a quotation or a regex is therefore a text,
 //! with the pairs of parentheses in it. A text that looks like a mistyped filter is refused, because it would silently find nothing.
+//! `user=bob` is in many log lines, so it stays a text, and the filter has a hint for the case that it finds nothing.
 
 use std::{
     cmp::Ordering::{self, Equal, Greater, Less},
@@ -17,6 +18,7 @@ use crate::{
     field::{EQUAL, FieldTest, FilterLiteral, PathStep, UNEQUAL},
     number::ExactNumber,
     pattern::BoundedRegex,
+    time::FieldTime,
 };
 
 const SIZE_MAX: usize = 2000;
@@ -44,6 +46,8 @@ struct FilterParser<'a> {
     /// The position of the next byte to read, which is always on a boundary of characters.
     at: usize,
     term_count: usize,
+    /// The first text without quotes that looks like the comparison of a field.
+    comparison: Option<&'a str>,
 }
 
 pub(super) fn parse(text: &str) -> Result<RecordFilter, FilterError> {
@@ -53,7 +57,7 @@ pub(super) fn parse(text: &str) -> Result<RecordFilter, FilterError> {
             message: format!("A filter has at most {SIZE_MAX} bytes."),
         });
     }
-    let mut parser = FilterParser { text, at: 0, term_count: 0 };
+    let mut parser = FilterParser { text, at: 0, term_count: 0, comparison: None };
     let condition = match parser.skip_spaces() {
         "" => Condition::All(Vec::new()),
         _ => parser.alternatives(0)?,
@@ -63,7 +67,10 @@ pub(super) fn parse(text: &str) -> Result<RecordFilter, FilterError> {
             parser.mistake("This ) has no opening one. To find it, put the text in quotes.")
         );
     }
-    Ok(RecordFilter { condition })
+    let hint = parser.comparison.map(|text| {
+        format!("{text} was searched as a text. To compare a field, write {}.", in_value(text))
+    });
+    Ok(RecordFilter { condition, hint })
 }
 
 impl<'a> FilterParser<'a> {
@@ -133,13 +140,15 @@ impl<'a> FilterParser<'a> {
         }
         if let Some(name) = self.compared_name() {
             return Err(self.mistake(&format!(
-                "A field begins with key, value or header, as in value.{name}. To find this text, put it in quotes."
+                "A field begins with key, value or header, as in {}. To find this text, put it in quotes.", in_value(name)
             )));
         }
         if self.rest().starts_with('!') {
             return Err(self.mistake("Write \"not\" for !. To find this text, put it in quotes."));
         }
-        self.text().map(text_term)
+        let text = self.text()?;
+        self.comparison = self.comparison.or(is_like_comparison(text).then_some(text));
+        Ok(text_term(text))
     }
 
     /// Reads words without quotes, up to the end of the term.
@@ -259,7 +268,8 @@ impl<'a> FilterParser<'a> {
             }
             (text, is_quoted) => {
                 let number = ExactNumber::parse(&text).filter(|_| !is_quoted);
-                FieldTest::Compare(accepted, FilterLiteral { text, number })
+                let time = FieldTime::parse(&text);
+                FieldTest::Compare(accepted, FilterLiteral { text, number, time })
             }
         })
     }
@@ -389,6 +399,19 @@ impl<'a> FilterParser<'a> {
 
 fn is_in_name(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '-' | '$' | '@')
+}
+
+/// Whether the text is a path, an operator and more.
+fn is_like_comparison(text: &str) -> bool {
+    let rest = text.trim_start_matches(|c| is_in_name(c) || matches!(c, '.' | '[' | ']'));
+    let mut operators = COMPARISONS.iter().map(|(name, _)| *name).chain(["~"]);
+    let literal = operators.find_map(|it| rest.trim_start().strip_prefix(it));
+    rest.len() < text.len() && literal.is_some_and(|it| !it.is_empty())
+}
+
+/// Puts `value` before a path, which may begin as in jq or in JSONPath.
+fn in_value(path: &str) -> String {
+    format!("value.{}", path.trim_prefix("$.").trim_prefix('.'))
 }
 
 /// Finds the text as it is, as it is in a JSON string, and as the bytes that a page shows so. Some JSON writers, such as Python's, escape

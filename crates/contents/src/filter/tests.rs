@@ -8,7 +8,7 @@ use registry::{
 };
 
 use super::*;
-use crate::hit::{HitDetail, ShownData};
+use crate::hit::ShownData;
 
 const AVRO: &str = r#"{"type": "record", "name": "Event", "fields": [{"name": "note", "type": ["null", "string"]},
     {"name": "order", "type": ["null", {"type": "record", "name": "Order", "fields": [{"name": "id", "type": ["null", "long"]}]}]}]}"#;
@@ -72,6 +72,7 @@ fn texts_regexes_and_fields_find_json() {
         "value.items.sku = b",
         "value.items[0].sku = 007",
         "value.items.sku != 7",
+        "value.absent != 1 and header.absent != web and value.order != 1",
         "value.absent = null and value.order != null",
         "key = \"k 1\" and header.trace.id ~ /^7/ and header.other = null",
     ];
@@ -82,13 +83,67 @@ fn texts_regexes_and_fields_find_json() {
         "value.id = 9007199254740993",
         "value.items[0].sku = b",
         "value.items.sku = 7",
-        "value.absent != 1",
+        "value.absent < 1 or value.absent ~ /^/",
         "value = null",
         "key = k",
     ];
     check(Some(value), &matching, &others);
     check(None, &["value = null"], &["value != null"]);
     check(Some(&4711_i64.to_be_bytes()), &["value = 4711"], &["value < 9"]);
+}
+
+#[test]
+fn times_compare_by_their_meaning() {
+    let value = br#"{"at":"2030-01-31T12:00:00.123Z","day":"2030-01-31","opens":"09:00:00.000","ms":1,"tag":"1-2-3"}"#;
+    let matching = [
+        "value.at >= 2030-01-31T12:00:00Z and value.at > 2030-01-31 and value.at < 2030-01-31T12:01",
+        "value.at = 2030-01-31T13:00:00.123000+01:00",
+        "value.at < \"2030-01-31 11:30-0100\"",
+        "value.day = 2030-01-31T00:00Z and value.opens = 09:00",
+    ];
+    let others = [
+        "value.at <= 2030-01-31T12:00:00Z",
+        "value.ms < 2030-01-31",
+        "value.opens < 2030-01-31",
+        "value.tag = 0001-02-03",
+    ];
+    check(Some(value), &matching, &others);
+}
+
+#[test]
+fn a_text_equals_only_its_own_spelling() {
+    check(Some(b"1.10"), &["value = 1.10", "value != 1.1", "value < 2"], &["value = 1.1"]);
+    check(Some(b"2030-01-31"), &["value < 2030-01-31T01:00"], &["value = 2030-01-31T00:00"]);
+    check(
+        Some(br#"{"text":"1.10","number":1.10}"#),
+        &["value.number = 1.1"],
+        &["value.text = 1.1"],
+    );
+}
+
+#[test]
+fn a_field_that_cannot_be_decoded_decides_nothing() {
+    let others =
+        ["value.id != 1", "value.id = null", "not value.id = 1", "not (value.id = 1 or x)"];
+    let matching = ["value.id = 1 or 7f", "not (value.id = 1 and x)"];
+    check(Some(b"\0\0\0\0\x09"), &matching, &others);
+    check(Some(("[".repeat(200) + &"]".repeat(200)).as_bytes()), &matching, &others);
+    check(Some(b"no JSON"), &others, &[]);
+}
+
+#[test]
+fn a_text_that_looks_like_a_comparison_has_a_hint() {
+    let hint = |text| RecordFilter::parse(text).unwrap().hint;
+    for (text, meant) in [
+        ("order.id=4711", "value.order.id=4711"),
+        ("a and (items[0].sku = b)", "value.items[0].sku = b"),
+        ("$.id >=4", "value.id >=4"),
+    ] {
+        assert!(hint(text).unwrap().ends_with(&format!("write {meant}.")), "{text}");
+    }
+    for text in ["\"id=4\"", "value.id=4", "aGk=", "aA==", "<b>", "hello!"] {
+        assert_eq!(hint(text), None, "{text}");
+    }
 }
 
 #[test]
@@ -189,7 +244,7 @@ fn whatever_a_page_shows_is_found() {
     check(Some(&logical), &matching, &["value.sum = 1250", "value.at > 1000"]);
     let exported =
         with_record(Some(&logical), |it| it.value.as_ref().unwrap().show(HitDetail::Export));
-    assert!(exported.text.ends_with(r#""at":1000}"#), "{exported:?}");
+    assert_eq!(exported.text, r#"{"sum":12.50,"at":1000}"#);
 }
 
 #[test]

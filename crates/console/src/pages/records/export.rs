@@ -3,10 +3,8 @@
 //! An export that lacks records ends with a line `{"incomplete": ...}`, because the status of the response is long gone by then.
 
 use axum::{body::Body, response::Response};
-use contents::hit::{HitDetail, HitOutcome, SearchHit, ShownData};
+use contents::{hit::HitDetail, line};
 use futures_util::stream;
-use registry::json::Quoted;
-use serde_json::json;
 
 use super::{record, search::RecordSearch};
 use crate::{
@@ -33,19 +31,25 @@ pub(super) async fn serve(cx: PageCx) -> PageResult<Response> {
 }
 
 /// Returns the next lines, and whether more follow.
-async fn step(search: &mut RecordSearch) -> (String, bool) {
-    let hits = match search.step(STEP_HITS).await {
-        Ok(hits) => hits,
-        Err(failure) => return (incomplete(search, &failure.message), false),
+async fn step(search: &mut RecordSearch) -> (Vec<u8>, bool) {
+    let mut lines = Vec::new();
+    let gap = match search.step(STEP_HITS).await {
+        Err(failure) => Some(failure.message),
+        Ok(hits) => {
+            hits.iter().for_each(|hit| line::write(&search.topic, hit, &mut lines));
+            match (search.can_go_on(), search.limit_reached()) {
+                (true, None) => return (lines, true),
+                (true, Some(limit)) => Some(format!("An export stops after {limit}.")),
+                (false, _) => gap(search),
+            }
+        }
     };
-    let lines: String = hits.iter().map(|hit| line(&search.topic, hit)).collect();
-    let gap = match (search.can_go_on(), search.limit_reached()) {
-        (true, None) => return (lines, true),
-        (true, Some(limit)) => Some(format!("An export stops after {limit}.")),
-        (false, _) => gap(search),
-    };
-    let last = gap.map(|why| incomplete(search, &why));
-    (lines + last.as_deref().unwrap_or_default(), false)
+    if let Some(why) = gap {
+        let next = search.url_of_rest("/topic/records/export", &[]);
+        let next = next.filter(|_| !search.progress.spans.is_empty());
+        line::write_incomplete(&why, next.as_deref(), &mut lines);
+    }
+    (lines, false)
 }
 
 fn gap(search: &RecordSearch) -> Option<String> {
@@ -63,57 +67,4 @@ fn gap(search: &RecordSearch) -> Option<String> {
             counts.unreadable, counts.undecoded
         )
     })
-}
-
-fn incomplete(search: &RecordSearch, why: &str) -> String {
-    let next = search.url_of_rest("/topic/records/export", &[]);
-    let next = next.filter(|_| !search.progress.spans.is_empty());
-    format!("{}\n", json!({"incomplete": why, "next": next}))
-}
-
-/// Formats a hit as a line of JSON. The text is put together by hand, because `serde_json` would round the numbers of a value.
-fn line(topic: &str, hit: &SearchHit) -> String {
-    let headers = hit.headers.iter().map(|(name, value)| {
-        let name = members("name", Some(name));
-        let value = members("value", value.as_ref());
-        format!("{{{name},{value}}}")
-    });
-    let mut line = format!(
-        r#"{{"topic":{},"partition":{},"offset":{},"timestamp":{},{},{},"headers":[{}]"#,
-        Quoted(topic),
-        hit.partition,
-        hit.offset,
-        hit.timestamp_ms,
-        members("key", hit.key.as_ref()),
-        members("value", hit.value.as_ref()),
-        headers.collect::<Vec<_>>().join(","),
-    );
-    if hit.headers.len() < hit.header_count {
-        line += &format!(r#","header_count":{}"#, hit.header_count);
-    }
-    line + match hit.transaction {
-        None => "}\n",
-        Some(HitOutcome::Open) => ",\"transaction\":\"open\"}\n",
-        Some(HitOutcome::Committed) => ",\"transaction\":\"committed\"}\n",
-        Some(HitOutcome::Aborted) => ",\"transaction\":\"aborted\"}\n",
-    }
-}
-
-fn members(name: &str, data: Option<&ShownData>) -> String {
-    let Some(data) = data else {
-        return format!(r#""{name}":null"#);
-    };
-    let text = match data.format.is_json() {
-        // In valid JSON, a line break is always between two tokens.
-        true => data.text.replace(['\n', '\r'], " "),
-        false => Quoted(&data.text).to_string(),
-    };
-    let format = data.format_name();
-    let mut members = format!(r#""{name}":{text},"{name}_format":"{format}""#);
-    for (suffix, text) in [("schema", &data.schema), ("error", &data.failure)] {
-        if let Some(text) = text {
-            members += &format!(r#","{name}_{suffix}":{}"#, Quoted(text));
-        }
-    }
-    members
 }

@@ -51,6 +51,8 @@ pub(super) struct RecordSearch {
     pub(super) topic: String,
     pub(super) filter: String,
     pub(super) is_filtered: bool,
+    /// A likely reason why the filter finds nothing.
+    pub(super) hint: Option<String>,
     pub(super) start: SearchStart,
     pub(super) progress: SearchProgress,
     /// The partitions that this request has given up, with the reasons. Their spans stay in the progress.
@@ -99,6 +101,7 @@ impl RecordSearch {
         let mut search = Self {
             filter: text.trim().to_owned(),
             is_filtered: !filter.is_empty(),
+            hint: filter.hint().map(str::to_owned),
             start: SearchStart::parse(&cx.params)?,
             likely_partitions: filter.likely_partitions(partition_count),
             ..Self::new(cx, topic, detail)
@@ -192,6 +195,7 @@ impl RecordSearch {
             let query = ScanQuery {
                 topic: self.topic.clone(),
                 filter: self.filter.clone(),
+                since_ms: self.start.since_ms(),
                 spans: (partitions.iter().map(|it| self.progress.spans[it])).collect(),
                 order,
                 detail: self.detail,
@@ -259,6 +263,7 @@ impl RecordSearch {
             topic: topic.to_owned(),
             filter: String::new(),
             is_filtered: false,
+            hint: None,
             start: SearchStart::Oldest,
             progress: SearchProgress::default(),
             failed: BTreeMap::new(),
@@ -278,10 +283,7 @@ impl RecordSearch {
             let query = BoundsQuery {
                 topic: self.topic.clone(),
                 partitions: partitions.clone(),
-                since_ms: match self.start {
-                    SearchStart::Time(time) => Some(time),
-                    _ => None,
-                },
+                since_ms: self.start.since_ms(),
             };
             queries.push((leader, partitions, query));
         }
@@ -373,6 +375,13 @@ impl SearchStart {
             "" if !params.get("time").is_empty() => "time",
             "" => "newest",
             name => name,
+        }
+    }
+
+    fn since_ms(self) -> Option<i64> {
+        match self {
+            Self::Time(time) => Some(time),
+            _ => None,
         }
     }
 

@@ -68,7 +68,11 @@ fn verdict(search: &RecordSearch) -> Finding {
         let is_certain = progress.omitted.is_empty()
             && (progress.counts.undecoded, progress.counts.unreadable) == (0, 0);
         let subject = if is_certain { "No record" } else { "No readable record" };
-        return finding(Level::Info, sentence! { (subject) " matches " (filter) (so_far) "." });
+        let sentence = sentence! {
+            (subject) " matches " (filter) (so_far) "."
+            [if let Some(hint) = &search.hint => " " (hint)]
+        };
+        return finding(Level::Info, sentence);
     };
     let sentence = sentence! {
         [if progress.hit_count == 1 => {
@@ -161,6 +165,7 @@ fn following(search: &RecordSearch) -> Html {
             span.muted {
                 @if progress.hit_count == 0 {
                     "Waiting for new records" (scope(search)) "."
+                    @if let Some(hint) = &search.hint { " " (hint) }
                 } @else {
                     (counted(progress.hit_count, "record", "records")) " shown" (scope(search)) "."
                 }
