@@ -45,6 +45,8 @@ pub struct Consumer {
     topics: BTreeMap<String, i32>,
     /// Whether the topics have changed since the partitions were assigned.
     topics_changed: bool,
+    /// Whether the consumer knows its partitions. It does not before its first assignment, and after a join has failed.
+    is_assigned: bool,
     refreshed_at: Instant,
     /// The positions to commit.
     consumed: BTreeMap<TopicPartition, CommittedOffset>,
@@ -63,6 +65,7 @@ impl Consumer {
             config,
             topics: BTreeMap::new(),
             topics_changed: false,
+            is_assigned: false,
             refreshed_at: Instant::now(),
             consumed: BTreeMap::new(),
             active_at: Instant::now(),
@@ -82,6 +85,68 @@ impl Consumer {
         }
         self.active_at = Instant::now();
         Ok(())
+    }
+
+    /// Looks up the partitions of the subscription, including those that other members of the group read.
+    ///
+    /// # Errors
+    /// If the cluster refuses, or cannot be reached.
+    pub async fn partitions(&mut self) -> Result<Vec<TopicPartition>, Error> {
+        self.refresh().await?;
+        Ok(self.subscribed().collect())
+    }
+
+    /// Returns the offsets of a timestamp, [`EARLIEST`] or [`crate::LATEST`] at the consumer's isolation level. An offset is -1 if all
+    /// records are older than the timestamp.
+    ///
+    /// # Errors
+    /// If a leader refuses, or cannot be reached.
+    pub async fn offsets(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        let wanted = partitions.iter().map(|it| (it.clone(), timestamp)).collect();
+        let client = &mut self.fetcher.client;
+        client.begin_operation();
+        let level = self.config.is_read_committed.into();
+        let listed = client.list_offsets_isolated(&wanted, level).await?;
+        listed.into_iter().map(|(partition, it)| Ok((partition, it?.offset))).collect()
+    }
+
+    /// Makes the consumer read no further than these offsets, and no other partitions. `None` lifts the ends. The caller sets them before
+    /// [`Self::subscribe`] or [`Self::seek`].
+    pub fn set_ends(&mut self, ends: Option<BTreeMap<TopicPartition, i64>>) {
+        self.fetcher.ends = ends;
+    }
+
+    /// Makes a consumer without a group read its partitions from these offsets. It takes the place of [`Self::subscribe`].
+    ///
+    /// # Errors
+    /// If the cluster refuses, or cannot be reached.
+    pub async fn seek(&mut self, starts: BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
+        self.fetcher.forget_all();
+        self.fetcher.begin(starts).await?;
+        self.assign_all().await?;
+        self.active_at = Instant::now();
+        Ok(())
+    }
+
+    pub fn has_ends(&self) -> bool {
+        self.fetcher.ends.is_some()
+    }
+
+    /// Whether the consumer has ends, and has returned all records of its partitions before them.
+    pub fn is_at_end(&self) -> bool {
+        self.is_assigned && self.fetcher.is_at_end()
+    }
+
+    /// The number of offsets between the consumer's positions and its ends, or `None` if it has no ends.
+    pub fn offsets_left(&self) -> Option<u64> {
+        let left = self.fetcher.positions().iter().map(|(partition, position)| {
+            u64::try_from(self.fetcher.end_of(partition) - position).unwrap_or(0)
+        });
+        self.has_ends().then(|| left.sum())
     }
 
     /// Returns the records that arrive within about 100 ms. A rebalance takes longer.
@@ -213,19 +278,21 @@ impl Consumer {
         let known = self.fetcher.positions();
         // A partition that has appeared since the first assignment is read from its start, because all its records are new.
         let start = if known.is_empty() { self.config.start } else { EARLIEST };
-        let is_wanted = |partition: &TopicPartition| match &self.subscription {
-            Subscription::Partition(only) => partition == only,
-            Subscription::Topic(_) | Subscription::Matching(_) => true,
-        };
-        let topics = self.topics.iter();
-        let starts: Vec<(TopicPartition, i64)> = topics
-            .flat_map(|(topic, count)| (0..*count).map(|index| (topic.clone(), index)))
-            .filter(|partition| is_wanted(partition) && !known.contains_key(partition))
-            .map(|partition| (partition, start))
-            .collect();
+        let new = self.subscribed().filter(|partition| !known.contains_key(partition));
+        let starts: Vec<(TopicPartition, i64)> = new.map(|partition| (partition, start)).collect();
         self.fetcher.begin(starts).await?;
         self.topics_changed = false;
+        self.is_assigned = true;
         Ok(())
+    }
+
+    fn subscribed(&self) -> impl Iterator<Item = TopicPartition> {
+        let topics = self.topics.iter();
+        let all = topics.flat_map(|(topic, count)| (0..*count).map(|index| (topic.clone(), index)));
+        all.filter(|partition| match &self.subscription {
+            Subscription::Partition(only) => partition == only,
+            Subscription::Topic(_) | Subscription::Matching(_) => true,
+        })
     }
 
     /// Becomes a member of the group, or takes part in its rebalance, and begins at the group's offsets.
@@ -234,6 +301,7 @@ impl Consumer {
         self.fetcher.forget_all();
         self.consumed.clear();
         let joined = self.join_at_committed().await;
+        self.is_assigned = joined.is_ok();
         match (&joined, &mut self.membership) {
             (Ok(()), _) => self.topics_changed = false,
             (Err(_), Some(membership)) => {

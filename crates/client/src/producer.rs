@@ -45,6 +45,8 @@ const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 pub struct ProducerRecord<'a> {
+    /// The partition, which must be below [`Producer::partition_count`]. Without one, the key chooses it.
+    pub partition: Option<usize>,
     /// The time in ms since the epoch.
     pub timestamp: i64,
     pub key: Option<&'a [u8]>,
@@ -142,6 +144,11 @@ impl<N: Default> Producer<N> {
             opened_at: Instant::now(),
             expire_at: Instant::now(),
         })
+    }
+
+    /// The number of the topic's partitions, which never shrinks.
+    pub fn partition_count(&self) -> usize {
+        self.accumulator.partition_count()
     }
 
     /// Adds a record, and returns the note of its batch. Returns `None` if `buffer.memory` is used up. The caller then advances

@@ -63,6 +63,15 @@ impl Client {
         &mut self,
         wanted: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, Result<ListedOffset, BrokerError>>, Error> {
+        self.list_offsets_isolated(wanted, 0).await
+    }
+
+    /// Works like [`Self::list_offsets`]. With the isolation level 1, a log ends at its last stable offset.
+    pub(crate) async fn list_offsets_isolated(
+        &mut self,
+        wanted: &BTreeMap<TopicPartition, i64>,
+        isolation_level: i8,
+    ) -> Result<BTreeMap<TopicPartition, Result<ListedOffset, BrokerError>>, Error> {
         let mut results = BTreeMap::new();
         let mut open = wanted.clone();
         loop {
@@ -77,7 +86,9 @@ impl Client {
                 }
             }
             for (leader, queries) in by_leader {
-                let request = list_offsets_request(&queries).with_timeout_ms(self.timeout_ms());
+                let request = list_offsets_request(&queries)
+                    .with_isolation_level(isolation_level)
+                    .with_timeout_ms(self.timeout_ms());
                 let response = self.at(leader, LIST_OFFSETS, &request).await?;
                 for (topic, index, listed) in listed_offsets(&response) {
                     results.insert((topic.to_owned(), index), listed);

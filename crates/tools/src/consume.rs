@@ -3,28 +3,38 @@
 //! With `--group` the tool is a real member of the group: it shares the partitions with the other members, commits what it has printed, and
 //! leaves. It uses the classic protocol and the range assignor, which Kafka's Java clients offer too. Without a group it reads all
 //! partitions and commits nothing, while Kafka's tool makes up a group's name.
+//!
+//! ```text
+//! range, source   the batches to read, from a cluster
+//! output          the records to print of any batch
+//! printer         a record as a line, with the schemas of `decoder`
+//! ```
 
 mod decoder;
 mod deserializer;
+mod output;
 mod printer;
+mod range;
+mod source;
 
-use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
-use bytes::Bytes;
 use clap::Args;
 use client::{
-    ClientSettings, CommittedOffset, EARLIEST, LATEST, TopicPartition,
+    ClientSettings, CommittedOffset, EARLIEST, LATEST,
     consumer::{Consumer, ConsumerConfig, RecordChunk, Subscription},
 };
-pub(super) use printer::RecordPrinter;
-use protocol::{batch::TimestampType, record::Headers};
+use output::{RecordOutput, RecordSelection};
+pub(super) use printer::{RecordOrigin, RecordPrinter};
+use protocol::record::Record;
+use range::RangeOptions;
+use source::ClusterSource;
 
 use crate::{
     ConnectionOptions, ToolConsole, ToolError, ToolResult, refuse,
-    signals::stop_on_signal,
     topic_filter::TopicFilter,
     tuning::{self, Properties},
-    usage,
+    units, usage,
 };
 
 /// The properties whose invalid values are ignored.
@@ -61,6 +71,11 @@ pub struct ConsumeOptions {
     /// Start at the first record, unless the group has committed offsets
     #[arg(long)]
     from_beginning: bool,
+    #[command(flatten)]
+    range: RangeOptions,
+    /// Print only records that match, as in the console: 'value.order.id = 4711 and header.source != web'
+    #[arg(long, value_name = "filter")]
+    filter: Option<String>,
     /// Join this group, and commit the offsets of the records that were printed
     #[arg(long, value_name = "id")]
     group: Option<String>,
@@ -68,7 +83,7 @@ pub struct ConsumeOptions {
     #[arg(long, value_name = "count", allow_negative_numbers = true)]
     max_messages: Option<i64>,
     /// End if no record arrives for this time
-    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    #[arg(long, value_name = "ms", allow_negative_numbers = true, value_parser = units::parse_ms::<i64>)]
     timeout_ms: Option<i64>,
     #[command(flatten)]
     formatting: FormatterOptions,
@@ -78,7 +93,7 @@ pub struct ConsumeOptions {
     /// The same from a file
     #[arg(long = "consumer.config", value_name = "file", hide = true)]
     consumer_config: Option<PathBuf>,
-    /// read_committed hides records of open and aborted transactions
+    /// read_committed hides records of open and aborted transactions; it is the default with --json
     #[arg(long, value_name = "level")]
     isolation_level: Option<String>,
     /// Say when it is over, for tests
@@ -92,6 +107,9 @@ pub struct ConsumeOptions {
 /// The options that say how records are printed.
 #[derive(Debug, Args)]
 pub(super) struct FormatterOptions {
+    /// Print each record whole, as a line of JSON that `produce --json` reads
+    #[arg(long, conflicts_with_all = ["formatter", "formatter_property", "formatter_config"])]
+    json: bool,
     /// The parts to print of a record: print.key, print.value, print.timestamp, print.partition, print.offset,
     /// print.headers, key.separator, line.separator, headers.separator, null.literal; may be repeated
     #[arg(long = "formatter-property", alias = "property", value_name = "key=value")]
@@ -114,29 +132,23 @@ pub(super) struct FormatterOptions {
     registry: Option<String>,
 }
 
-/// A record with its partition and its offset.
-#[derive(Debug)]
-pub(super) struct FetchedRecord {
-    pub(super) partition: TopicPartition,
-    pub(super) offset: i64,
-    pub(super) leader_epoch: i32,
-    pub(super) timestamp: i64,
-    pub(super) timestamp_type: TimestampType,
-    pub(super) key: Option<Bytes>,
-    pub(super) value: Option<Bytes>,
-    pub(super) headers: Headers,
-}
-
 pub(super) async fn run(options: ConsumeOptions, console: &mut ToolConsole) -> ToolResult {
     let connection = options.connection.guessing_if(may_guess(&options));
     connection.require_servers()?;
     check(&options)?;
+    let selection = RecordSelection {
+        filter: options.filter.as_deref().map(output::parse_filter).transpose()?,
+        first_offset: options.range.first_offset(),
+        timestamps: options.range.timestamps(),
+        count_max: options.max_messages.and_then(|it| it.try_into().ok()),
+        skips_errors: options.skip_message_on_error,
+    };
     let mut settings = connection.settings("sordini-consume")?;
     let file = options.consumer_config.as_ref();
     let pairs = &options.command_property;
     let properties = connection.properties(file, pairs)?;
     let mut config = config(&options, properties.clone(), &mut settings, console)?;
-    config.creates_topic = !connection.is_guess();
+    config.creates_topic = !connection.is_guess() && !options.range.is_given();
     crate::warn_of_schema_properties(&options.formatting.formatter_property, console);
     let printer = RecordPrinter::new(&options.formatting, &connection, &properties)?;
     let subscription = match (options.topic.clone(), options.partition) {
@@ -144,23 +156,72 @@ pub(super) async fn run(options: ConsumeOptions, console: &mut ToolConsole) -> T
         (Some(topic), None) => Subscription::Topic(topic),
         (None, _) => matching(options.include.as_deref().unwrap_or_default())?,
     };
+    let stall_timeout = settings.api_timeout;
     let client = connection.connect(settings, console).await?;
-    let mut session = ConsumeSession {
-        consumer: Consumer::new(client, subscription, config),
-        options: &options,
-        printer,
-        printed: 0,
-    };
-    let outcome = session.run(console).await;
+    let consumer = Consumer::new(client, subscription, config);
+    let mut source = ClusterSource::new(consumer, timeout(&options), stall_timeout);
+    let mut output = RecordOutput::new(printer, selection);
+    let outcome = read(&options.range, &mut source, &mut output, console).await;
     // Even after an error, commit the printed records and leave, so that the group need not wait for this member.
-    let closed = session.consumer.close().await.map_err(ToolError::from);
-    let count = session.printed;
+    let closed = source.consumer.close().await.map_err(ToolError::from);
     let told = console.flush();
-    console.error(&format!("Processed a total of {count} messages"));
+    output.summarize(console);
     if options.enable_systest_events {
         console.line("shutdown_complete")?;
     }
     outcome.and(closed).and(told)
+}
+
+async fn read(
+    range: &RangeOptions,
+    source: &mut ClusterSource,
+    output: &mut RecordOutput,
+    console: &mut ToolConsole,
+) -> ToolResult {
+    range.position(source, console).await?;
+    let total = source.consumer.offsets_left();
+    let progress = total.map(|_| console.progress("Reading offsets", total));
+    while !output.is_full()
+        && let Some(chunks) = source.next(console).await?
+    {
+        for chunk in &chunks {
+            print_chunk(chunk, &mut source.consumer, output, console).await?;
+            if let Some(progress) = &progress {
+                progress.advance(chunk.end.offset.abs_diff(chunk.start));
+            }
+        }
+        console.flush()?;
+    }
+    Ok(())
+}
+
+/// Prints the records of a chunk, and tells the consumer how far it may commit.
+async fn print_chunk(
+    chunk: &RecordChunk,
+    consumer: &mut Consumer,
+    output: &mut RecordOutput,
+    console: &mut ToolConsole,
+) -> ToolResult {
+    let partition = &chunk.partition;
+    let mut offsets = chunk.start..chunk.end.offset;
+    for batch in chunk.batches() {
+        let (header, records) = batch?;
+        let start = offsets.start;
+        let printed =
+            output.print_batch(partition, (header, &records), &mut offsets, console).await;
+        if start < offsets.start {
+            let position =
+                CommittedOffset { offset: offsets.start, leader_epoch: header.leader_epoch };
+            consumer.consumed(partition, position);
+        }
+        if printed.is_err() || output.is_full() {
+            return printed;
+        }
+    }
+    if !output.is_full() {
+        consumer.consumed(partition, chunk.end);
+    }
+    Ok(())
 }
 
 /// Whether the cluster may be guessed. It may not be with a group, which a member changes, or with properties, which can name a group or
@@ -178,26 +239,17 @@ pub(super) fn matching(pattern: &str) -> ToolResult<Subscription> {
     Ok(Subscription::Matching(Box::new(matches)))
 }
 
-/// Returns the records of a chunk, without those before its start offset.
-pub(super) fn records_of(chunk: &RecordChunk) -> ToolResult<Vec<FetchedRecord>> {
-    let mut fetched = Vec::new();
+/// Returns the records of a chunk between its start and its end.
+pub(super) fn records_of(chunk: &RecordChunk) -> ToolResult<Vec<Record>> {
+    let offsets = chunk.start..chunk.end.offset;
+    let mut all = Vec::new();
     for batch in chunk.batches() {
-        let (header, records) = batch?;
-        for record in records {
+        for record in batch?.1 {
             let record = record.map_err(|err| chunk.corrupt(&err))?;
-            fetched.extend((chunk.start <= record.offset).then(|| FetchedRecord {
-                partition: chunk.partition.clone(),
-                offset: record.offset,
-                leader_epoch: header.leader_epoch,
-                timestamp: record.timestamp,
-                timestamp_type: header.timestamp_type(),
-                key: record.key,
-                value: record.value,
-                headers: record.headers,
-            }));
+            all.extend(offsets.contains(&record.offset).then_some(record));
         }
     }
-    Ok(fetched)
+    Ok(all)
 }
 
 fn check(options: &ConsumeOptions) -> ToolResult {
@@ -261,6 +313,13 @@ fn config(
     settings: &mut ClientSettings,
     console: &mut ToolConsole,
 ) -> ToolResult<ConsumerConfig> {
+    // A copy of the lines would otherwise turn aborted records into committed ones.
+    if options.formatting.json {
+        properties.insert(0, ("isolation.level".to_owned(), "read_committed".to_owned()));
+    }
+    if options.range.has_end() {
+        properties.insert(0, ("auto.offset.reset".to_owned(), "earliest".to_owned()));
+    }
     if let Some(level) = &options.isolation_level {
         properties.push(("isolation.level".to_owned(), level.clone()));
     }
@@ -280,6 +339,7 @@ fn config(
     if options.partition.is_some() {
         config.group = None;
     }
+    options.range.check(config.group.is_some())?;
     if options.from_beginning {
         if config.start == LATEST && properties.iter().any(|(key, _)| key == "auto.offset.reset") {
             return refuse(
@@ -294,63 +354,6 @@ fn config(
         config.fetch_max_wait = config.fetch_max_wait.min(timeout);
     }
     Ok(config)
-}
-
-/// The state of the tool while it reads and prints records.
-struct ConsumeSession<'a> {
-    options: &'a ConsumeOptions,
-    consumer: Consumer,
-    printer: RecordPrinter,
-    printed: i64,
-}
-
-impl ConsumeSession<'_> {
-    async fn run(&mut self, console: &mut ToolConsole) -> ToolResult {
-        let stopping = stop_on_signal();
-        self.consumer.subscribe().await?;
-        while !self.is_done() && !stopping.load(Ordering::Relaxed) {
-            for chunk in self.consumer.poll().await? {
-                self.print(&chunk, console).await?;
-            }
-            console.flush()?;
-            crate::warn_of_retries(self.consumer.warning(), console);
-            if timeout(self.options).is_some_and(|timeout| self.consumer.is_idle_for(timeout)) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    fn is_done(&self) -> bool {
-        let limit = self.options.max_messages;
-        limit.is_some_and(|limit| (0..=self.printed).contains(&limit))
-    }
-
-    async fn print(&mut self, chunk: &RecordChunk, console: &mut ToolConsole) -> ToolResult {
-        for record in records_of(chunk)? {
-            if self.is_done() {
-                return Ok(());
-            }
-            match self.printer.print(&record, console).await {
-                Err(ToolError::Refused(why)) if self.options.skip_message_on_error => {
-                    console
-                        .error(&format!("Error processing message, skipping this message: {why}"));
-                }
-                Err(ToolError::Refused(why)) if self.options.formatting.registry.is_some() => {
-                    let hint = "--skip-message-on-error continues after such a record.";
-                    let why = why.trim_end_matches('.');
-                    return refuse(format!("{why}. {hint}"));
-                }
-                printed => printed?,
-            }
-            let position =
-                CommittedOffset { offset: record.offset + 1, leader_epoch: record.leader_epoch };
-            self.consumer.consumed(&chunk.partition, position);
-            self.printed += 1;
-        }
-        self.consumer.consumed(&chunk.partition, chunk.end);
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -1,47 +1,40 @@
 //! `sordini produce`: the equivalent of `kafka-console-producer.sh`. Each line of standard input becomes a record.
 //!
-//! A thread of its own reads the lines. They are gathered until `--timeout` has passed or a batch is full, and then written to the
-//! partitions' leaders. Writes are idempotent by default.
+//! The records are gathered until `--timeout` has passed or a batch is full, and then written to the partitions' leaders. Writes are
+//! idempotent by default.
 
 mod encoder;
 mod input;
+mod json;
 mod lines;
 
-use std::{
-    io::{IsTerminal, Write},
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use client::{
     BrokerError, Client, ClientSettings, literal_properties,
     producer::{Producer, ProducerConfig, ProducerRecord},
 };
+use contents::line::reader::ParsedLine;
 use encoder::{SchemaEncoder, SchemaOptions};
-use input::LineReader;
+use input::{InputEncoding, LineBlock, LineBlocks};
+use json::JsonParser;
 use lines::LineFormat;
 use network::clock;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    time::Instant,
-};
+use tokio::time::Instant;
 
 use crate::{
     ConnectionOptions, ToolConsole, ToolError, ToolResult, refuse, required,
     tuning::{self, Properties},
+    units,
 };
-
-/// The largest number of lines that wait between the reading thread and the producer.
-const LINES_WAITING: usize = 1024;
-
-/// The largest size of the waiting lines together. A longer line waits alone.
-const BYTES_WAITING: u32 = 8 << 20;
 
 /// The largest size of a line unless `max.request.size` is set. It is the default of Kafka's `buffer.memory`. For a shorter line, the
 /// topic's limit decides.
 const LINE_SIZE_MAX: usize = 32 << 20;
+
+/// The default size of a batch with `--json`, which copies whole topics. Only one request is in flight, so its size decides the speed.
+const JSON_BATCH_SIZE: usize = 128 << 10;
 
 /// The longest wait for an event of the producer. A line of input ends the wait too.
 const WAIT: Duration = Duration::from_secs(60);
@@ -72,6 +65,12 @@ pub struct ProduceOptions {
     /// The topic to write to
     #[arg(long, value_name = "topic")]
     topic: Option<String>,
+    /// Read whole records as lines of JSON, as `consume --json` and the console's export write them
+    #[arg(long, conflicts_with_all = ["reader_property", "reader_config"])]
+    json: bool,
+    /// Write each record to the partition that its line names, and not to that of its key
+    #[arg(long, requires = "json")]
+    keep_partition: bool,
     /// How to read a line: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
     /// headers.key.separator, null.marker, ignore.error; may be repeated
     #[arg(long = "reader-property", alias = "property", value_name = "key=value")]
@@ -97,42 +96,48 @@ pub struct ProduceOptions {
     #[arg(long)]
     sync: bool,
     /// The size of a batch
-    #[arg(long, value_name = "bytes", alias = "max-partition-memory-bytes")]
+    #[arg(long, value_name = "bytes", alias = "max-partition-memory-bytes", value_parser = units::parse_bytes::<usize>)]
     batch_size: Option<usize>,
     /// How long to collect lines for a batch
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = units::parse_ms::<u64>)]
     timeout: Option<u64>,
     /// Acknowledgements to wait for: 0, 1 or all
     #[arg(long, value_name = "acks", allow_negative_numbers = true)]
     request_required_acks: Option<String>,
     /// How long to wait for the response to a request
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = units::parse_ms::<u64>)]
     request_timeout_ms: Option<u64>,
     /// How long to wait for the topic
-    #[arg(long, value_name = "ms", default_value_t = 60_000)]
+    #[arg(long, value_name = "ms", default_value_t = 60_000, value_parser = units::parse_ms::<u64>)]
     max_block_ms: u64,
     /// How many times to retry a batch
     #[arg(long, value_name = "count")]
     message_send_max_retries: Option<u32>,
     /// These four set buffer.memory, metadata.max.age.ms, retry.backoff.ms and send.buffer.bytes
-    #[arg(long, value_name = "bytes", hide = true)]
+    #[arg(long, value_name = "bytes", hide = true, value_parser = units::parse_bytes::<u64>)]
     max_memory_bytes: Option<u64>,
-    #[arg(long, value_name = "ms", hide = true)]
+    #[arg(long, value_name = "ms", hide = true, value_parser = units::parse_ms::<u64>)]
     metadata_expiry_ms: Option<u64>,
-    #[arg(long, value_name = "ms", hide = true)]
+    #[arg(long, value_name = "ms", hide = true, value_parser = units::parse_ms::<u64>)]
     retry_backoff_ms: Option<u64>,
-    #[arg(long, value_name = "bytes", hide = true)]
+    #[arg(long, value_name = "bytes", hide = true, value_parser = units::parse_bytes::<u64>)]
     socket_buffer_size: Option<u64>,
 }
 
 /// The line number and the sizes of key and value of each record in a batch, for the error messages if it fails.
 type SentLines = Vec<(u64, [Option<usize>; 2])>;
 
+enum LineParser<'a> {
+    Text(LineFormat, Option<SchemaEncoder>),
+    Json(JsonParser<'a>),
+}
+
 /// Writes records, and reports those that fail.
 struct RecordWriter<'a> {
     producer: Producer<SentLines>,
     topic: &'a str,
     has_lost: bool,
+    is_sync: bool,
     /// The bytes that were added since the last flush, and their limit.
     ahead: usize,
     ahead_max: usize,
@@ -161,89 +166,151 @@ pub(super) async fn run(options: ProduceOptions, console: &mut ToolConsole) -> T
             "Invalid value {id} for configuration transactional.id: this tool does not support transactions"
         ));
     }
-    let line_size_max = if properties.iter().any(|(key, _)| key == "max.request.size") {
-        config.request_size_max
+    let (encoding, line_size_max) = if options.json {
+        // A line can have a value twice, with escapes and in Base64.
+        (InputEncoding::Unicode, LINE_SIZE_MAX.max(config.request_size_max.saturating_mul(4)))
+    } else if properties.iter().any(|(key, _)| key == "max.request.size") {
+        (InputEncoding::Bytes, config.request_size_max)
     } else {
-        LINE_SIZE_MAX
+        (InputEncoding::Bytes, LINE_SIZE_MAX)
     };
-    let encoding = &options.encoding;
-    let encoder = match options.connection.registry(encoding.registry.as_deref(), &properties)? {
-        Some(mut registry) => {
-            Some(SchemaEncoder::fetch(&mut registry, encoding, &topic, &format).await?)
-        }
-        None => None,
-    };
-    let parse = |line: Result<QueuedLine, input::InputError>, number| match line {
-        Ok(line) => match &encoder {
-            Some(encoder) => encoder.parse(&format, &line.text, number),
-            None => format.parse(&line.text, number).map(Some),
-        },
-        Err(input::InputError::TooLong) => Err(format!(
-            "Record too large: line {number} has more than {line_size_max} bytes (max.request.size). The rest of the input was not read."
-        )),
-        Err(input::InputError::Io(err)) => Err(format!("cannot read standard input: {err}")),
-    };
+    let mut parser =
+        match options.connection.registry(options.encoding.registry.as_deref(), &properties)? {
+            registry if options.json => {
+                LineParser::Json(JsonParser::new(&options, &topic, registry, line_size_max))
+            }
+            Some(mut registry) => {
+                let encoder =
+                    SchemaEncoder::fetch(&mut registry, &options.encoding, &topic, &format).await?;
+                LineParser::Text(format, Some(encoder))
+            }
+            None => LineParser::Text(format, None),
+        };
     let client = options.connection.connect(settings, console).await?;
-    let mut lines = read_lines(line_size_max);
 
     // The topic is not created before there is a record for it.
-    let Some(first) = lines.recv().await else {
-        return Ok(());
-    };
-    let mut record = parse(first, 1).map_err(ToolError::Refused)?;
-    let mut writer = RecordWriter::open(client, &topic, config).await?;
-    for number in 1.. {
-        if let Some(record) = &record {
-            writer.add(record, number, console).await?;
-        }
-        if options.sync || writer.ahead_max <= writer.ahead {
-            writer.flush(console).await?;
-        }
-        let line = loop {
-            tokio::select! {
-                line = lines.recv() => break line,
-                advanced = writer.advance(console) => advanced?,
-            }
-        };
-        match line.map(|line| parse(line, number + 1)) {
-            None => break,
-            Some(Ok(next)) => record = next,
-            Some(Err(wrong)) => {
-                writer.flush(console).await?;
-                return refuse(wrong);
-            }
-        }
+    let mut opening = Box::pin(RecordWriter::open(client, &topic, config, options.sync));
+    let mut writer = None;
+    if let LineParser::Json(parser) = &mut parser
+        && let Some(highest) = parser.check_file(console).await?
+    {
+        writer
+            .insert(opening.as_mut().await?)
+            .check_partition(highest)
+            .map_err(|why| ToolError::Refused(format!("{why} Nothing was sent.")))?;
     }
+    // The command that writes into a pipe shows its own progress.
+    let progress = input::regular_file().map(|_| console.progress("Writing lines", None));
+    let mut blocks = input::read_blocks(encoding, line_size_max);
+    let read = 'input: loop {
+        let block = match &mut writer {
+            None => blocks.recv().await,
+            Some(writer) => writer.advance_until(&mut blocks, console).await?,
+        };
+        let block = match block {
+            None => break parser.finish(console),
+            Some(Err(why)) => break refuse(why),
+            Some(Ok(block)) => block,
+        };
+        for (number, line) in block.lines() {
+            let record = match parser.parse(line, number).await {
+                Ok(Some(record)) => record,
+                Ok(None) => continue,
+                Err(err) => break 'input Err(err),
+            };
+            let writer = match &mut writer {
+                Some(writer) => writer,
+                unopened => unopened.insert(opening.as_mut().await?),
+            };
+            if let Some(Err(why)) = record.partition.map(|it| writer.check_partition(it)) {
+                break 'input refuse(format!(
+                    "Line {number}: {why} Only the lines before it were sent."
+                ));
+            }
+            writer.add(&record, number, console).await?;
+        }
+        if let Some(progress) = &progress {
+            progress.advance(block.lines().count() as u64);
+        }
+    };
+    let Some(mut writer) = writer else {
+        return read;
+    };
     writer.flush(console).await?;
     match writer.has_lost {
-        false => Ok(()),
+        false => read,
         // Lost records give exit code 1. Kafka's tool exits with 0, which hides the loss from a script.
-        true => Err(ToolError::Reported(1)),
+        true => read.and(Err(ToolError::Reported(1))),
+    }
+}
+
+impl LineParser<'_> {
+    /// Returns the record of a line, or `None` if the line has none.
+    async fn parse<'l>(
+        &'l mut self,
+        line: &'l [u8],
+        number: u64,
+    ) -> ToolResult<Option<ParsedLine<'l>>> {
+        match self {
+            Self::Text(format, None) => {
+                format.parse(line, number).map(Some).map_err(ToolError::Refused)
+            }
+            Self::Text(format, Some(encoder)) => {
+                encoder.parse(format, line, number).map_err(ToolError::Refused)
+            }
+            Self::Json(parser) => parser.parse(line, number).await,
+        }
+    }
+
+    fn finish(&self, console: &mut ToolConsole) -> ToolResult {
+        match self {
+            Self::Text(..) => Ok(()),
+            Self::Json(parser) => parser.finish(console),
+        }
     }
 }
 
 impl<'a> RecordWriter<'a> {
-    async fn open(client: Client, topic: &'a str, config: ProducerConfig) -> ToolResult<Self> {
+    async fn open(
+        mut client: Client,
+        topic: &'a str,
+        config: ProducerConfig,
+        is_sync: bool,
+    ) -> ToolResult<Self> {
+        // Checking a large file may have taken longer than the client's deadline.
+        client.begin_operation();
         Ok(Self {
             ahead: 0,
             ahead_max: config.batch_size.saturating_mul(BATCHES_AHEAD),
             producer: Producer::open(client, topic, config).await?,
             topic,
             has_lost: false,
+            is_sync,
         })
+    }
+
+    fn check_partition(&self, partition: usize) -> Result<(), String> {
+        if partition < self.producer.partition_count() {
+            return Ok(());
+        }
+        Err(format!(
+            "The topic {} has no partition {partition}, which --keep-partition needs.",
+            self.topic
+        ))
     }
 
     /// Hands a record to the producer. Waits while the producer's buffer is full.
     async fn add(
         &mut self,
-        record: &lines::ParsedLine,
+        record: &ParsedLine<'_>,
         line_number: u64,
         console: &mut ToolConsole,
     ) -> ToolResult {
         let headers = record.headers.iter();
         let headers: Vec<_> = headers.map(|(k, v)| (&k[..], v.as_deref())).collect();
         let record = ProducerRecord {
-            timestamp: clock::now(),
+            partition: record.partition,
+            timestamp: record.timestamp.unwrap_or_else(clock::now),
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &headers,
@@ -255,9 +322,30 @@ impl<'a> RecordWriter<'a> {
             if let Some(sent) = self.producer.append(&record, Instant::now()) {
                 let sizes = [record.key, record.value].map(|part| part.map(<[u8]>::len));
                 sent.push((line_number, sizes));
-                return Ok(());
+                break;
             }
             self.advance(console).await?;
+        }
+        if self.is_sync || self.ahead_max <= self.ahead {
+            self.flush(console).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the batches that are due, and goes on with that until there is more input.
+    async fn advance_until(
+        &mut self,
+        blocks: &mut LineBlocks,
+        console: &mut ToolConsole,
+    ) -> ToolResult<Option<Result<LineBlock, String>>> {
+        // The brokers must get their turn even if input is always ready.
+        self.producer.advance(Instant::now()).await?;
+        self.report(console)?;
+        loop {
+            tokio::select! {
+                block = blocks.recv() => return Ok(block),
+                advanced = self.advance(console) => advanced?,
+            }
         }
     }
 
@@ -310,44 +398,6 @@ impl<'a> RecordWriter<'a> {
     }
 }
 
-/// A line that has been read, and waits for the producer.
-struct QueuedLine {
-    text: Vec<u8>,
-    /// The line's share of [`BYTES_WAITING`].
-    _room: Option<OwnedSemaphorePermit>,
-}
-
-/// Reads lines until the end of standard input, with a prompt if it is a terminal.
-fn read_lines(size_max: usize) -> mpsc::Receiver<Result<QueuedLine, input::InputError>> {
-    let room = Arc::new(Semaphore::new(BYTES_WAITING as usize));
-    let runtime = tokio::runtime::Handle::current();
-    let (sender, receiver) = mpsc::channel(LINES_WAITING);
-    std::thread::spawn(move || {
-        let stdin = std::io::stdin();
-        let is_person = stdin.is_terminal();
-        let mut input = LineReader::new(stdin.lock(), size_max);
-        loop {
-            if is_person {
-                // A failure to show the prompt is harmless.
-                let _ = std::io::stdout().write_all(b">").and_then(|()| std::io::stdout().flush());
-            }
-            let Some(read) = input.line().transpose() else {
-                return;
-            };
-            let read = read.map(|text| {
-                let size = u32::try_from(text.len()).unwrap_or(u32::MAX);
-                let share = Arc::clone(&room).acquire_many_owned(size.min(BYTES_WAITING));
-                QueuedLine { text, _room: runtime.block_on(share).ok() }
-            });
-            let failed = read.is_err();
-            if sender.blocking_send(read).is_err() || failed {
-                return;
-            }
-        }
-    });
-    receiver
-}
-
 fn format(options: &ProduceOptions) -> ToolResult<LineFormat> {
     let mut format = LineFormat::default();
     if let Some(file) = &options.reader_config {
@@ -371,7 +421,7 @@ fn properties(options: &ProduceOptions) -> ToolResult<Properties> {
     }
     let named = [
         ("compression.type", options.compression_codec.clone()),
-        ("batch.size", text(options.batch_size)),
+        ("batch.size", text(options.batch_size.or(options.json.then_some(JSON_BATCH_SIZE)))),
         ("linger.ms", text(options.timeout.or(Some(1000)))),
         ("acks", options.request_required_acks.clone()),
         ("request.timeout.ms", text(options.request_timeout_ms)),

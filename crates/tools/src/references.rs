@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use client::registry::{RegistryClient, SchemaEntry, SchemaReference};
 use registry::{
+    framing::SchemaId,
     schema::{ParsedSchema, SchemaType},
     source::SchemaSource,
 };
@@ -13,6 +14,22 @@ use crate::{ToolError, ToolResult};
 /// The limits of [`ParsedSchema::parse_stored`] on all references together.
 const COUNT_MAX: usize = 1000;
 const SIZE_MAX: usize = 8 << 20;
+
+/// Fetches the schema that a record names, or returns `None` if the registry lacks it. `subject` selects the context of an id.
+pub(super) async fn find(
+    registry: &mut RegistryClient,
+    id: SchemaId,
+    subject: &str,
+) -> ToolResult<Option<SchemaEntry>> {
+    let entry = match id {
+        SchemaId::Id(id) => registry.by_id(id, Some(subject)).await,
+        SchemaId::Guid(guid) => registry.by_guid(guid).await,
+    };
+    match entry {
+        Err(err) if err.is_not_found() => Ok(None),
+        entry => Ok(Some(entry?)),
+    }
+}
 
 /// Fetches the schemas that `entry` refers to, and parses it.
 ///

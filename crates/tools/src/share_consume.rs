@@ -14,7 +14,7 @@ use kafka_protocol::{
     messages::{
         GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
         share_acknowledge_request as acknowledge, share_fetch_request as fetch,
-        share_fetch_response::PartitionData,
+        share_fetch_response::{AcquiredRecords, PartitionData},
     },
     protocol::StrBytes,
 };
@@ -25,9 +25,10 @@ use uuid::Uuid;
 
 use crate::{
     ConnectionOptions, ToolConsole, ToolResult,
-    consume::{FetchedRecord, FormatterOptions, RecordPrinter, records_of},
+    consume::{FormatterOptions, RecordOrigin, RecordPrinter},
     required,
     signals::stop_on_signal,
+    units,
 };
 
 /// The time that a fetch waits for records, and so the longest delay before an interrupt is noticed.
@@ -59,7 +60,7 @@ pub struct ShareConsumeOptions {
     #[arg(long, value_name = "count")]
     max_messages: Option<u64>,
     /// End if no record arrives for this time
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = units::parse_ms::<u64>)]
     timeout_ms: Option<u64>,
     /// Give the records back after they were printed
     #[arg(long, conflicts_with = "reject")]
@@ -120,23 +121,34 @@ async fn read(
         }
         member.client.begin_operation();
         member.heartbeat_if_due(topic).await?;
-        for (place, records) in member.fetch().await? {
-            records_at = Instant::now();
-            let mut acks = Vec::with_capacity(records.len());
-            for record in records {
-                let ack_type = if is_over(*printed) {
-                    RELEASE
-                } else {
-                    printer.print(&record, console).await?;
-                    *printed += 1;
-                    kind
-                };
-                acks.push((record.offset, ack_type));
+        for delivery in member.fetch().await? {
+            let chunk = &delivery.chunk;
+            let mut acks = Vec::new();
+            for batch in chunk.batches() {
+                let (batch, records) = batch?;
+                for record in records.views() {
+                    let record = record.map_err(|err| chunk.corrupt(&err))?;
+                    let delivery_count = delivery.count_of(record.offset);
+                    if delivery_count.is_none() {
+                        continue;
+                    }
+                    let ack_type = if is_over(*printed) {
+                        RELEASE
+                    } else {
+                        let origin =
+                            RecordOrigin { partition: &chunk.partition, batch, delivery_count };
+                        printer.print(origin, record, console).await?;
+                        *printed += 1;
+                        kind
+                    };
+                    acks.push((record.offset, ack_type));
+                }
             }
             // Records that cannot be written are not acknowledged, so the end of the session releases them.
             console.flush()?;
-            for (offset, ack_type) in acks {
-                member.acknowledge(place, offset, ack_type);
+            member.acknowledge_all(&delivery, &acks);
+            if !acks.is_empty() {
+                records_at = Instant::now();
             }
         }
     }
@@ -145,6 +157,22 @@ async fn read(
 
 /// A partition: its leader, its topic's id, and its index.
 type PartitionAtLeader = (i32, Uuid, i32);
+
+/// The batches of one partition in a response. The member has acquired only some of their offsets.
+struct ShareDelivery {
+    place: PartitionAtLeader,
+    chunk: RecordChunk,
+    acquired: Vec<AcquiredRecords>,
+}
+
+impl ShareDelivery {
+    /// Returns the delivery count of an offset, or `None` if the member has not acquired it.
+    fn count_of(&self, offset: i64) -> Option<i16> {
+        let range =
+            self.acquired.iter().find(|it| (it.first_offset..=it.last_offset).contains(&offset));
+        range.map(|it| it.delivery_count)
+    }
+}
 
 /// A member of a share group.
 struct ShareGroupMember {
@@ -226,7 +254,7 @@ impl ShareGroupMember {
     }
 
     /// Fetches records from every leader, and acknowledges those of the previous fetch.
-    async fn fetch(&mut self) -> ToolResult<Vec<(PartitionAtLeader, Vec<FetchedRecord>)>> {
+    async fn fetch(&mut self) -> ToolResult<Vec<ShareDelivery>> {
         let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
         leaders.dedup();
         let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
@@ -294,50 +322,46 @@ impl ShareGroupMember {
             for topic in response.responses {
                 for data in topic.partitions {
                     let place = (leader, topic.topic_id, data.partition_index);
-                    let records = self.take(place, data)?;
-                    if !records.is_empty() {
-                        all.push((place, records));
-                    }
+                    all.extend(self.take(place, data)?);
                 }
             }
         }
         Ok(all)
     }
 
-    /// Returns the records of a response that this member has acquired.
+    /// Returns the records of a partition in a response, unless the member no longer reads it there.
     fn take(
         &mut self,
         place: PartitionAtLeader,
         data: PartitionData,
-    ) -> ToolResult<Vec<FetchedRecord>> {
+    ) -> ToolResult<Option<ShareDelivery>> {
         let moves = refused(data.error_code, None).is_err_and(|it| it.code.is_retriable());
         if moves {
             // Another broker leads the partition. The member joins again, and then looks the leader up.
             self.epoch = 0;
-            return Ok(Vec::new());
+            return Ok(None);
         }
         refused(data.error_code, data.error_message.as_ref())?;
         let Some(partition) = self.assigned.get(&place) else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
         let chunk = RecordChunk::of_all(partition.clone(), data.records.unwrap_or_default())?;
-        let mut records = records_of(&chunk)?;
-        let mut given = Vec::new();
-        for acquired in data.acquired_records {
+        Ok(Some(ShareDelivery { place, chunk, acquired: data.acquired_records }))
+    }
+
+    /// Notes the acknowledgements of a delivery's records. Offsets without a record are acquired too, and are acknowledged as gaps.
+    fn acknowledge_all(&mut self, delivery: &ShareDelivery, acks: &[(i64, i8)]) {
+        let place = delivery.place;
+        for acquired in &delivery.acquired {
             let mine = acquired.first_offset..=acquired.last_offset;
-            let (taken, rest): (Vec<FetchedRecord>, Vec<FetchedRecord>) =
-                records.into_iter().partition(|record| mine.contains(&record.offset));
-            records = rest;
-            // Offsets without a record are acquired too, and are acknowledged as gaps.
             let mut next = acquired.first_offset;
-            for record in &taken {
-                self.skip(place, next, record.offset - 1);
-                next = record.offset + 1;
+            for &(offset, kind) in acks.iter().filter(|it| mine.contains(&it.0)) {
+                self.skip(place, next, offset - 1);
+                self.acknowledge(place, offset, kind);
+                next = offset + 1;
             }
             self.skip(place, next, acquired.last_offset);
-            given.extend(taken);
         }
-        Ok(given)
     }
 
     fn skip(&mut self, place: PartitionAtLeader, first: i64, last: i64) {

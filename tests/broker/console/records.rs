@@ -19,6 +19,7 @@ use security::{
 
 use super::{
     changes::{confirm, preview},
+    forms::SentForm,
     login::log_in,
     until_shown,
 };
@@ -26,7 +27,9 @@ use crate::{
     common::{
         Client, NOW, TestBroker, batch,
         http::{CONSOLE, Http, REGISTRY, Response},
-        roaming::{Bootstrap, Transactions},
+        nodes::{Nodes, brokers, have_voters_caught_up},
+        produce_request,
+        roaming::{Bootstrap, Link, Transactions, Wanted, are_in_sync},
         topic_name,
         wait::WAIT_TIMEOUT,
     },
@@ -71,7 +74,7 @@ fn set_acl(client: &mut Client, topic: &'static str, operation: Operation, permi
 }
 
 /// Opens the stream of a page. The result reads up to the next line with a text.
-fn follow(console: &Http, page: &str) -> impl FnMut(&str) + use<> {
+pub(crate) fn follow(console: &Http, page: &str) -> impl FnMut(&str) + use<> {
     let target = &all(&console.get(page), r#"data-stream="([^"]*)""#)[0];
     let mut socket = TcpStream::connect(console.address).expect("it listens");
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
@@ -114,10 +117,10 @@ fn an_order_is_found_decoded_exported_and_sent_again() {
     assert_eq!(content_type, Some("application/octet-stream"));
     assert_eq!(download.body, "<k>");
 
-    let form = "topic=orders&partition=2&offset=1&to=retries";
-    let effect = "This appends one record to retries-0";
-    until_shown(&console, &format!("/record/send?{form}"), effect);
-    assert_eq!(console.call("POST", "/record/send", form).status, 303);
+    let again = "send-again?topic=orders&partition=2&offset=1&to=retries";
+    let previewed = preview(&console, again);
+    assert!(previewed.text().contains("This appends one record to retries-0"));
+    assert_eq!(confirm(&console, again, &previewed).status, 200);
     let mut last = |topic, partition, offset| {
         let response = client.fetch(topic, partition, offset);
         let bytes = response.responses[0].partitions[0].records.clone();
@@ -127,6 +130,146 @@ fn an_order_is_found_decoded_exported_and_sent_again() {
         (record.key, record.value, record.headers)
     };
     assert_eq!(last("retries", 0, 0), last("orders", 2, 1));
+}
+
+const SALE: &str = r#"{"type":"record","name":"Sale","fields":[{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
+    {"name":"sum","type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}}]}"#;
+
+/// Starts a broker whose topic `t` has these keys, values and headers `source`. The values are timed 3, 1, 2 and so on.
+fn with_records(records: &[(&str, &[u8], Option<&str>)]) -> TestBroker {
+    let broker = TestBroker::start_with(&[CONSOLE, REGISTRY]);
+    assert_eq!(broker.registry().register("t-value", "AVRO", SALE), 1);
+    let (mut client, mut builder) = (broker.client(), BatchBuilder::new());
+    client.create_topic("t", 1);
+    for ((key, value, source), time) in records.iter().zip([3, 1, 2].into_iter().cycle()) {
+        let headers = Vec::from_iter(source.map(|it| (&b"source"[..], Some(it.as_bytes()))));
+        builder.push(NOW + time, Some(key.as_bytes()), Some(value), &headers);
+    }
+    client.produce("t", 0, builder.build().expect("a record").bytes().clone());
+    broker
+}
+
+/// Returns the offsets that an export of `t` has. The filter needs no other escapes than these.
+fn exported(console: &Http, filter: &str, more: &str) -> Vec<String> {
+    let filter = [("=", "%3D"), (">", "%3E"), (" ", "+")]
+        .iter()
+        .fold(filter.to_owned(), |it, (from, to)| it.replace(from, to));
+    all(
+        &console.get(&format!("/topic/records/export?name=t&filter={filter}&{more}")),
+        r#""offset":(\d+)"#,
+    )
+}
+
+/// A [`SALE`] of 12.50, at 12:00:00.123 on the first day of 1970.
+const A_SALE: &[u8] = b"\0\0\0\0\x01\xf6\xb9\x99\x29\x04\x04\xe2";
+
+#[test]
+fn a_record_without_a_field_differs_from_any_value() {
+    let broker = with_records(&[
+        ("a", b"{\"n\":1}", Some("web")),
+        ("b", b"{}", Some("app")),
+        ("c", b"text", None),
+    ]);
+    for filter in ["header.source != web", "value.n != 1", "value.n = null"] {
+        assert_eq!(exported(&broker.console(), filter, "from=oldest"), ["1", "2"], "{filter}");
+    }
+}
+
+#[test]
+fn the_times_of_avro_compare_as_times() {
+    let broker = with_records(&[("a", A_SALE, None)]);
+    for filter in ["value.at >= 1970-01-01T12:00:00Z", "value.at = 1970-01-01T11:00:00.123-01:00"] {
+        assert_eq!(exported(&broker.console(), filter, ""), ["0"], "{filter}");
+    }
+}
+
+#[test]
+fn a_key_that_looks_like_a_number_equals_only_itself() {
+    let broker = with_records(&[("1.1", b"", None), ("1.10", b"", None), ("11e-1", b"", None)]);
+    assert_eq!(exported(&broker.console(), "key = 1.1", ""), ["0"]);
+}
+
+#[test]
+fn a_search_from_a_time_has_no_older_records() {
+    let broker = with_records(&[("a", b"", None), ("b", b"", None), ("c", b"", None)]);
+    assert_eq!(exported(&broker.console(), "", &format!("time={}", NOW + 2)), ["0", "2"]);
+}
+
+#[test]
+fn a_comparison_without_its_part_finds_nothing_and_gets_a_hint() {
+    let broker = with_records(&[("a", br#"{"order":{"id":4711}}"#, None)]);
+    for filter in ["order.id%3D4711", "order.id+%3D4711", "order.id+%3D+4711"] {
+        let text = broker.console().get(&format!("/topic/records?name=t&filter={filter}")).text();
+        assert!(
+            text.contains("write value.order.id") || text.contains("as in value.order.id."),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_decimal_is_exported_as_its_number() {
+    let broker = with_records(&[("a", A_SALE, None)]);
+    let export = broker.console().get("/topic/records/export?name=t").body;
+    assert!(export.contains(r#""value":{"at":43200123,"sum":12.50}"#), "{export}");
+}
+
+#[test]
+fn a_decimal_beyond_its_precision_is_not_written() {
+    let broker = with_records(&[("a", A_SALE, None)]);
+    for (sum, fits) in [("99.99", true), ("100", false)] {
+        let form = format!(
+            "/change/write-record?topic=t&value_format=schema&value=%7B%22at%22:0,%22sum%22:{sum}%7D"
+        );
+        let text = broker.console().submit(&form, "step=preview").text();
+        assert_eq!(text.contains("The value does not fit the schema"), !fits, "{text}");
+    }
+}
+
+#[test]
+fn a_search_an_export_and_a_tail_go_on_after_their_leader_is_killed() {
+    let mut nodes = Nodes::new();
+    let address = nodes.free_address(1);
+    nodes.start_but(1, &[&format!("sordini.console.listener={address}")]);
+    [2, 3].into_iter().for_each(|id| nodes.start(id));
+    let mut client = nodes.client(1);
+    until("the cluster is whole", || {
+        brokers(&mut client).len() == 3 && have_voters_caught_up(&mut client)
+    });
+    client.create_topic_replicated("t", &[2, 1, 3], &[]);
+    let mut leader = Link::new(&nodes.bootstrap(), Wanted::Leader("t", 0));
+    let mut write = |values: &[&str]| {
+        let request = produce_request("t", 0, batch(values));
+        leader.call(9, &request, |it| it.responses[0].partition_responses[0].error_code);
+    };
+    let values = Vec::from_iter((0..120).map(|it| format!("v{it}")));
+    write(&Vec::from_iter(values.iter().map(String::as_str)));
+    until("all replicas are in sync", || are_in_sync(&mut client));
+    let console = Http::new(address).with("Sec-Fetch-Site", "same-origin");
+    let mut until_sent = follow(&console, "/topic/records?name=t&from=tail");
+    let search = "/topic/records?name=t&from=oldest";
+    let rest = |page: &Response| all(page, r#"href="([^"]*rest=[^"]*)""#).pop();
+    let first = console.get(search);
+    let export = rest(&first).expect("a second page").replace("/records?", "/records/export?");
+    let first = all(&first, r"<code>(v\d+)</code>");
+
+    nodes.kill(2);
+    // Until the next leader serves, each response says where to go on.
+    let (mut found, mut next) = (first.clone(), Some(export.replace("/export?", "?")));
+    until("the search ends", || {
+        let page = console.get(next.as_ref().expect("a link"));
+        found.extend(all(&page, r"<code>(v\d+)</code>"));
+        next = rest(&page);
+        if found.len() == first.len() {
+            let lines = console.get(&export).body;
+            assert!(lines.contains("v119") || lines.contains(r#"{"incomplete":"#), "{lines}");
+        }
+        next.is_none()
+    });
+    assert_eq!(found, values);
+    assert_eq!([first, all(&console.get(&export), r#""value":"(v\d+)""#)].concat(), values);
+    write(&["later"]);
+    until_sent("<code>later</code>");
 }
 
 #[test]
@@ -239,7 +382,7 @@ fn records_need_read_at_every_step_and_a_foreign_schema_needs_describe() {
 
     set_acl(&mut admin, "orders", Operation::READ, Permission::ALLOW);
     until_shown(&alice, page, "4711");
-    assert_eq!(alice.call("POST", "/record/send", place).status, 403);
+    assert_eq!(alice.submit("/change/send-again?to=orders", place).status, 403);
     set_acl(&mut admin, "secret", Operation::DESCRIBE, Permission::DENY);
     let text = until_shown(&alice, page, "needs DESCRIBE on the topic of its subject");
     assert!(!text.contains("\"long\""), "{text}");
@@ -346,34 +489,9 @@ fn a_topic_names_its_contract_and_a_new_record_begins_with_a_sample_that_fits_it
     for page in ["/topic?name=orders", "/topic/schema?name=orders"] {
         until_shown(&console, page, "orders-value is a contract");
     }
-    let preview = console.call("POST", "/change/write-record", &filled(&form()));
+    let preview = SentForm::of(&form(), &[]).send(&console);
     assert_eq!(confirm(&console, "write-record?", &preview).status, 200);
     until_shown(&console, "/topic/records?name=orders&filter=value.id+%3D+0", "One record matches");
-}
-
-/// The values of a form's fields, as a browser would send them.
-fn filled(form: &Response) -> String {
-    let fields = [
-        r#"<input name="(\w+)" value="([^"]*)""#,
-        r#"(?s)<textarea[^>]* name="(\w+)"[^>]*>(.*?)</textarea>"#,
-        r#"<select name="(\w+)">(?:<option>\w+</option>)*<option selected>(\w+)"#,
-    ];
-    let mut sent = String::from("step=preview");
-    for pattern in fields {
-        for field in Regex::new(pattern).expect("it is valid").captures_iter(&form.body) {
-            let entities =
-                [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&amp;", "&"), ("\n", "\r\n")];
-            let value = entities
-                .iter()
-                .fold(field[2].to_owned(), |text, (from, to)| text.replace(from, to));
-            sent += &format!(
-                "&{}={}",
-                &field[1],
-                String::from_iter(value.bytes().map(|it| format!("%{it:02x}")))
-            );
-        }
-    }
-    sent
 }
 
 #[test]
@@ -409,7 +527,7 @@ fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
     let key = [&[0][..], &protobuf.to_be_bytes(), b"\x02\x02"].concat();
     assert_eq!(stored(&mut client, 0), (Some(key.clone()), Some(order(id)), Vec::new()));
     let misfit =
-        console.call("POST", &format!("/change/{}", new.replace("4711", "true")), "step=preview");
+        console.submit(&format!("/change/{}", new.replace("4711", "true")), "step=preview");
     assert!(misfit.text().contains("The value does not fit the schema"), "{}", misfit.text());
     assert!(
         preview(&console, "write-record?topic=orders&value=x")
@@ -423,7 +541,8 @@ fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
     let edit = |offset: i64, change: fn(String) -> String| {
         let form =
             console.get(&format!("/change/edit-record?topic=orders&partition=0&offset={offset}"));
-        let preview = console.call("POST", "/change/write-record", &change(filled(&form)));
+        let preview =
+            console.submit("/change/write-record", &change(SentForm::of(&form, &[]).body));
         assert_eq!(confirm(&console, "write-record?", &preview).status, 200, "{}", preview.text());
     };
     for offset in 0..7 {

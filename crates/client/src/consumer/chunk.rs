@@ -21,7 +21,8 @@ pub struct RecordChunk {
     pub partition: TopicPartition,
     /// The offset that was fetched. The first batch may have records before it, which the caller skips.
     pub start: i64,
-    /// The position after all batches. It may be beyond the last record, because markers have offsets too.
+    /// The position after all batches. It may be beyond the last record, because markers have offsets too. For a consumer with ends it may
+    /// be before the last record, and the caller skips the records from there on.
     pub end: CommittedOffset,
     /// The batches, except markers and the transactions that the response lists as aborted.
     batches: Vec<Batch>,

@@ -37,6 +37,8 @@ pub(super) struct ConsumerFetcher {
     pipelines: BrokerPipelines<FetchRequest, ()>,
     /// The next offset of each partition that is read.
     positions: BTreeMap<TopicPartition, i64>,
+    /// The offsets at which the partitions are no longer fetched, if there are ends. A partition that the map lacks is not fetched at all.
+    pub(super) ends: Option<BTreeMap<TopicPartition, i64>>,
     /// The starting points (-1 end, -2 start) of partitions whose offset is not known yet.
     unresolved: BTreeMap<TopicPartition, i64>,
     /// The positions that a leader has refused as out of range, until their partitions have new ones.
@@ -70,6 +72,7 @@ impl ConsumerFetcher {
             outage: OutageWarning::default(),
             config,
             positions: BTreeMap::new(),
+            ends: None,
             unresolved: BTreeMap::new(),
             out_of_range: BTreeMap::new(),
             sessions: BTreeMap::new(),
@@ -87,6 +90,11 @@ impl ConsumerFetcher {
     pub(super) fn is_caught_up(&self) -> bool {
         let mut sessions = self.sessions.values();
         sessions.all(|it| it.is_caught_up || it.partitions.is_empty())
+    }
+
+    /// Whether all partitions that are read have reached their ends.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.ends.is_some() && self.unresolved.is_empty() && self.unfinished().next().is_none()
     }
 
     pub(super) fn forget_all(&mut self) {
@@ -158,6 +166,15 @@ impl ConsumerFetcher {
         ]
     }
 
+    fn unfinished(&self) -> impl Iterator<Item = &TopicPartition> {
+        let positions = self.positions.iter();
+        positions.filter(|(it, position)| **position < self.end_of(it)).map(|(it, _)| it)
+    }
+
+    pub(super) fn end_of(&self, partition: &TopicPartition) -> i64 {
+        self.ends.as_ref().map_or(i64::MAX, |ends| ends.get(partition).copied().unwrap_or(0))
+    }
+
     /// Finds the starting offsets of the partitions that have a leader, without waiting for the leaderless ones.
     async fn resolve_starts(&mut self) -> Result<(), Error> {
         if self.unresolved.is_empty() {
@@ -202,7 +219,7 @@ impl ConsumerFetcher {
             return Ok(());
         };
         let mut by_leader: BTreeMap<i32, BTreeSet<TopicPartition>> = BTreeMap::new();
-        for partition in self.positions.keys() {
+        for partition in self.unfinished() {
             if let Ok(leader) = leaders.leader(partition)
                 && leaders.address(leader).is_some()
             {
@@ -210,7 +227,7 @@ impl ConsumerFetcher {
             }
         }
         let led: usize = by_leader.values().map(BTreeSet::len).sum();
-        if led == self.positions.len() && self.unresolved.is_empty() {
+        if led == self.unfinished().count() && self.unresolved.is_empty() {
             self.look_up_at = None;
         }
         self.assign(by_leader);
@@ -309,12 +326,19 @@ impl ConsumerFetcher {
         let mut record_count = 0.0;
         for FetchedPartition { topic, data, .. } in fetched {
             let partition = (topic.to_string(), data.partition_index);
+            let end = self.end_of(&partition);
             if let Err(refusal) = refused(data.error_code, None) {
                 self.recover(session, partition, refusal)?;
             } else if session.partitions.contains(&partition)
                 && let Some(position) = self.positions.get_mut(&partition)
             {
-                let chunk = RecordChunk::new(partition, *position, data, parse)?;
+                let mut chunk = RecordChunk::new(partition, *position, data, parse)?;
+                if end <= chunk.end.offset {
+                    chunk.end.offset = end;
+                    // The other partitions go on in a new session.
+                    session.partitions.remove(&chunk.partition);
+                    session.epoch = OPEN;
+                }
                 if *position < chunk.end.offset {
                     *position = chunk.end.offset;
                     for header in chunk.headers() {

@@ -170,14 +170,19 @@ impl<N: Default> RecordAccumulator<N> {
         }
     }
 
+    pub(super) fn partition_count(&self) -> usize {
+        self.queues.len()
+    }
+
     /// Adds a record, and returns the note of its batch, or `None` if `buffer.memory` has no room for another batch.
     pub(super) fn append(&mut self, record: &ProducerRecord<'_>, now: Duration) -> Option<&mut N> {
-        let index = match record.key {
-            Some(key) => {
+        let index = match (record.partition, record.key) {
+            (Some(index), _) => index,
+            (None, Some(key)) => {
                 let count = i32::try_from(self.queues.len()).unwrap_or(i32::MAX);
                 partitioner::of_key(key, count).unsigned_abs() as usize
             }
-            None => self.sticky_partition(record),
+            (None, None) => self.sticky_partition(record),
         };
         if !self.has_room(index, record) {
             self.open_batch(index, record, now)?;

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use contents::hit::Decoder;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Deserializer {
     /// The bytes are printed unchanged.
@@ -23,6 +25,14 @@ impl Deserializer {
             _ => Err(format!(
                 "{class}: Java classes cannot be loaded. Supported are StringDeserializer, IntegerDeserializer, LongDeserializer, ShortDeserializer and ByteArrayDeserializer"
             )),
+        }
+    }
+
+    /// Returns the decoder with which a filter and a line of JSON see the same value.
+    pub(super) fn decoder(self) -> Decoder {
+        match self {
+            Self::Raw => Decoder::Text,
+            Self::Short | Self::Integer | Self::Long => Decoder::Integer,
         }
     }
 

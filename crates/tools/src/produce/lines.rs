@@ -1,14 +1,9 @@
 //! The parser of input lines: headers, key and value between separators (pure). The rules are those of Kafka's
 //! `LineMessageReader`.
 
-use bytes::Bytes;
+use std::borrow::Cow;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ParsedLine {
-    pub(super) key: Option<Bytes>,
-    pub(super) value: Option<Bytes>,
-    pub(super) headers: Vec<(Bytes, Option<Bytes>)>,
-}
+use contents::line::reader::{ParsedHeader, ParsedLine};
 
 #[derive(Debug)]
 pub(super) struct LineFormat {
@@ -82,7 +77,7 @@ impl LineFormat {
     }
 
     /// Parses a line into its key, value and headers. The error names the missing part.
-    pub(super) fn parse(&self, line: &[u8], number: u64) -> Result<ParsedLine, String> {
+    pub(super) fn parse<'a>(&self, line: &'a [u8], number: u64) -> Result<ParsedLine<'a>, String> {
         let mut rest = line;
         let mut headers = Vec::new();
         if self.parse_headers
@@ -97,8 +92,13 @@ impl LineFormat {
         } else {
             None
         };
-        let bytes = |part: &[u8]| (!self.is_null(part)).then(|| Bytes::copy_from_slice(part));
-        Ok(ParsedLine { key: key.and_then(bytes), value: bytes(rest), headers })
+        let bytes = |part: &'a [u8]| (!self.is_null(part)).then_some(Cow::Borrowed(part));
+        Ok(ParsedLine {
+            key: key.and_then(bytes),
+            value: bytes(rest),
+            headers,
+            ..ParsedLine::default()
+        })
     }
 
     /// Takes the bytes before a separator off the front of `rest`. Returns `None` if the separator is missing and `ignore.error` is set.
@@ -124,12 +124,12 @@ impl LineFormat {
         }
     }
 
-    fn headers(
+    fn headers<'a>(
         &self,
-        text: &[u8],
+        text: &'a [u8],
         line: &[u8],
         number: u64,
-    ) -> Result<Vec<(Bytes, Option<Bytes>)>, String> {
+    ) -> Result<Vec<ParsedHeader<'a>>, String> {
         let mut headers = Vec::new();
         let mut rest = Some(text);
         while let Some(text) = rest {
@@ -147,10 +147,10 @@ impl LineFormat {
                     ));
                 }
                 Some(key) => {
-                    let value = (!self.is_null(pair)).then(|| Bytes::copy_from_slice(pair));
-                    headers.push((Bytes::copy_from_slice(key), value));
+                    let value = (!self.is_null(pair)).then_some(Cow::Borrowed(pair));
+                    headers.push((Cow::Borrowed(key), value));
                 }
-                None => headers.push((Bytes::copy_from_slice(pair), None)),
+                None => headers.push((Cow::Borrowed(pair), None)),
             }
         }
         Ok(headers)
@@ -212,14 +212,14 @@ mod tests {
             format.set(key, value).expect("a property");
         }
         format.check().expect("separators that differ");
-        let text = |part: &Option<Bytes>| match part {
+        let text = |part: &Option<Cow<'_, [u8]>>| match part {
             Some(part) => String::from_utf8_lossy(part).into_owned(),
             None => "-".to_owned(),
         };
         let got = match format.parse(line.as_bytes(), 7) {
             Err(wrong) => wrong,
             Ok(record) => {
-                let header = |(key, value): &(Bytes, Option<Bytes>)| {
+                let header = |(key, value): &ParsedHeader<'_>| {
                     format!("{}={}", String::from_utf8_lossy(key), text(value))
                 };
                 let headers: Vec<String> = record.headers.iter().map(header).collect();

@@ -16,7 +16,7 @@ fn ms(ms: u64) -> Duration {
 }
 
 fn record(value: &[u8]) -> ProducerRecord<'_> {
-    ProducerRecord { timestamp: 0, key: None, value: Some(value), headers: &[] }
+    ProducerRecord { partition: None, timestamp: 0, key: None, value: Some(value), headers: &[] }
 }
 
 /// Returns how many of `count` records of 1,000 bytes the buffer has taken.
