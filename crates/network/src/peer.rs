@@ -58,8 +58,10 @@ pub struct Peer {
     transport: PeerTransport,
     /// The time at which the SASL session is so close to expiry that a new connection should be used.
     expires_at: Option<Instant>,
-    /// The time at which the last call ended.
+    /// The time at which bytes last arrived, or the last call ended.
     used_at: Instant,
+    /// The time at which the last response began to arrive.
+    first_byte_at: Option<Instant>,
     inbox: FrameBuffer,
     correlation_id: i32,
     versions: ApiVersionsResponse,
@@ -125,6 +127,7 @@ impl Peer {
             transport,
             expires_at,
             used_at: Instant::now(),
+            first_byte_at: None,
             inbox: FrameBuffer::default(),
             correlation_id: 0,
             versions: ApiVersionsResponse::default(),
@@ -183,6 +186,11 @@ impl Peer {
         &self.versions
     }
 
+    /// Returns the time between the first and the last byte of the last response. It excludes the time that the peer took to respond.
+    pub fn transfer_time(&self) -> Duration {
+        self.first_byte_at.map_or(Duration::ZERO, |it| self.used_at.saturating_duration_since(it))
+    }
+
     /// Returns the newest version of `R`, up to `newest`, that both sides support.
     pub fn version<R: Message>(&self, newest: i16) -> Result<i16, Error> {
         let (min, max) = R::versions().into_inner();
@@ -198,7 +206,8 @@ impl Peer {
         common_version(&self.address, &self.versions, request, known)
     }
 
-    /// Sends a request in `version` and waits for its response. Sending and waiting may each take `timeout`.
+    /// Sends a request in `version` and waits for its response. Sending may take `timeout`, and the peer may then be silent for as long.
+    /// A response that is still arriving has not timed out.
     ///
     /// After an error the connection is unusable, because a response may still be on its way.
     pub async fn call<R: Message>(
@@ -233,8 +242,7 @@ impl Peer {
             self.write(frames, timeout).await?;
             while correlation_id != self.correlation_id {
                 correlation_id = correlation_id.wrapping_add(1);
-                let frame = tokio::time::timeout(timeout, self.read_frame(R::key())).await;
-                let frame = frame.map_err(|_| timed_out(&self.address, timeout))??;
+                let frame = self.receive(R::key(), timeout).await?;
                 size += frame.len();
                 if RESPONSE_SIZE_MAX < size {
                     return Err(self.not_kafka("its responses are too large".to_owned()));
@@ -290,9 +298,22 @@ impl Peer {
         timeout: Duration,
     ) -> Result<Bytes, Error> {
         self.write(frame, timeout).await?;
-        match tokio::time::timeout(timeout, self.read_frame(request)).await {
-            Ok(frame) => self.response_body(frame?, response_header_version, self.correlation_id),
-            Err(_) => Err(timed_out(&self.address, timeout)),
+        let frame = self.receive(request, timeout).await?;
+        self.response_body(frame, response_header_version, self.correlation_id)
+    }
+
+    /// Reads the next frame, unless no byte arrives for `timeout`. On a slow link, a large response can take much longer than that.
+    async fn receive(&mut self, request: ApiKey, timeout: Duration) -> Result<Bytes, Error> {
+        self.first_byte_at = None;
+        let mut wait = timeout;
+        loop {
+            if let Ok(frame) = tokio::time::timeout(wait, self.read_frame(request)).await {
+                return frame;
+            }
+            wait = timeout.saturating_sub(self.used_at.elapsed());
+            if self.first_byte_at.is_none() || wait.is_zero() {
+                return Err(timed_out(&self.address, timeout));
+            }
         }
     }
 
@@ -409,7 +430,10 @@ impl Peer {
                 Ok(0) => {
                     return Err(Error::Closed { address: self.address.clone(), request });
                 }
-                Ok(_) => (),
+                Ok(_) => {
+                    self.used_at = Instant::now();
+                    self.first_byte_at.get_or_insert(self.used_at);
+                }
                 Err(err) => return Err(self.io_error(err)),
             }
         }
