@@ -137,6 +137,8 @@ pub struct Log {
 
     removal_lock: RankedMutex<(), { ranks::REMOVAL }>,
     postponement: PostponementNotice,
+    /// The start offset of the log that this one mirrors, as far as this replica has learned it.
+    source_start_offset: AtomicI64,
     kept_copies: KeptCopies,
     compaction: CompactionControl,
     marks: MarksFile,
@@ -224,6 +226,7 @@ impl Log {
             demanded_end: AtomicI64::new(0),
             removal_lock: RankedMutex::default(),
             postponement: PostponementNotice::new(),
+            source_start_offset: AtomicI64::new(0),
             kept_copies: KeptCopies::new(copies),
             compaction: CompactionControl::default(),
             damage: DamageCounters::default(),

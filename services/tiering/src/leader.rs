@@ -182,7 +182,7 @@ fn plan(index: &RemoteIndex, partition: &Arc<Partition>, leader_epoch: i32) -> R
         lineage,
         config: &config,
         start_offset,
-        high_watermark: partition.high_watermark(),
+        high_watermark: log.retention_boundary(partition.high_watermark()),
         size_bytes: remote_bytes + backlog.uncopied_bytes,
         now: clock::now(),
     };

@@ -232,10 +232,16 @@ impl<'a> RetentionPass<'a> {
         count_max: usize,
     ) -> Result<Vec<DeletionReason>, Error> {
         let retention_settings = self.local_retention_settings.as_ref().unwrap_or(&self.settings);
+        // Local retention loses no record, because remote storage has them.
+        let boundary = if self.is_tiered() {
+            self.high_watermark
+        } else {
+            self.log.retention_boundary(self.high_watermark)
+        };
         let mut reasons = retention::deletion_reasons(
             candidates,
             self.start_offset,
-            self.high_watermark,
+            boundary,
             retention_settings,
             self.now,
         );

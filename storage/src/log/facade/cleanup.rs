@@ -1,6 +1,6 @@
 //! The methods by which records leave the disk: retention, truncation, compaction and tiered storage.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::atomic::Ordering};
 
 use parking_lot::MutexGuard;
 
@@ -41,6 +41,23 @@ impl Log {
         now: i64,
     ) -> Result<usize, Error> {
         RetentionPass::run(self, high_watermark, uploaded_end, now)
+    }
+
+    /// Lets retention delete the records of a mirrored log below `offset`, because its source no longer has them.
+    pub fn note_source_start(&self, offset: i64) {
+        self.source_start_offset.store(offset, Ordering::Relaxed);
+    }
+
+    /// Returns the offset from which on retention must keep all records.
+    ///
+    /// A mirrored log keeps the records that its source still has, because its own settings may be out of date. Only the leader learns the
+    /// source's start, and the followers take the leader's.
+    pub fn retention_boundary(&self, high_watermark: i64) -> i64 {
+        if !self.settings().is_mirrored {
+            return high_watermark;
+        }
+        let source_start = self.source_start_offset.load(Ordering::Relaxed);
+        high_watermark.min(source_start.max(self.start_offset()))
     }
 
     /// Removes stale snapshots, and the files of the segments that were deleted more than `file.delete.delay.ms` ago. Call it
