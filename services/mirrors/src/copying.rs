@@ -1,19 +1,25 @@
 //! Copies the source's batches into the partitions that this broker leads.
 //!
-//! Each mirror that has such partitions gets one task, the [`copier`], which owns all their state. Its other parts each have one job:
+//! Each mirror that has such partitions gets one task, the [`copier`], which owns all their state. Each other part has one job:
 //!
 //! | part | job |
 //! |---|---|
-//! | [`locator`] | finds the leaders at the source |
-//! | [`fetcher`] | one connection to one of them |
+//! | [`locator`] | finds the partitions' leaders at the source |
+//! | [`fetcher`] | keeps one connection to such a leader, and its fetch session |
+//! | [`fetch_size`] | adapts the size of the responses to the link and to the source |
+//! | [`settings_check`] | gives a copy the source's settings before the records that those govern |
 //! | [`cursor`] | decides what a response means for a partition |
-//! | [`target`] | reads and appends to the partition here |
+//! | [`target`] | reads the partition here, and appends to it |
+//! | [`holes`] | tracks the offsets that the source has compacted away |
 //! | [`uncommitted`] | keeps the appends from outrunning the followers |
 
 mod copier;
 mod cursor;
+mod fetch_size;
 mod fetcher;
+mod holes;
 mod locator;
+mod settings_check;
 mod target;
 mod uncommitted;
 
@@ -32,34 +38,35 @@ use tokio::{sync::watch, task::JoinSet};
 use uuid::Uuid;
 
 use self::{
-    copier::Copier,
-    target::{Status, Target},
+    copier::MirrorCopier,
+    target::{CopyStatus, CopyTarget},
 };
 
-/// The partitions that one copier writes. All keys of a copier have the topic ids of the source.
-type Targets = BTreeMap<PartitionKey, Arc<Target>>;
+/// The partitions that one copier writes. A copier knows each partition by the topic id that it has at the source.
+type CopyTargets = BTreeMap<PartitionKey, Arc<CopyTarget>>;
 
-/// By our topic id, the partition index and our leader epoch. A status thus outlives its copier, but not the epoch.
-type Statuses = BTreeMap<(Uuid, i32, i32), Arc<Mutex<Status>>>;
+/// The statuses by the copy's topic id, partition index and leader epoch. A status thus outlives its copier, but not the epoch.
+type CopyStatuses = BTreeMap<(Uuid, i32, i32), Arc<Mutex<CopyStatus>>>;
 
-pub(super) struct Copying {
+/// The copiers of all mirrors on this broker, and the progress of their partitions.
+pub(super) struct MirrorCopiers {
     host: Arc<Host>,
-    statuses: Mutex<Statuses>,
+    statuses: Mutex<CopyStatuses>,
 }
 
-/// The task of a copier. It is aborted when this is dropped.
-struct Running {
+/// The handle of a running copier. Dropping it aborts the task.
+struct CopierTask {
     connection: MirrorConnection,
-    targets: watch::Sender<Targets>,
+    targets: watch::Sender<CopyTargets>,
     _task: JoinSet<()>,
 }
 
-impl Copying {
+impl MirrorCopiers {
     pub(super) fn new(host: &Arc<Host>) -> Self {
         Self { host: Arc::clone(host), statuses: Mutex::default() }
     }
 
-    /// Gives the copiers their partitions after each image. Never returns.
+    /// Gives the copiers their partitions after each change of the cluster image. Never returns.
     pub(super) async fn run(&self) {
         let mut copiers = BTreeMap::new();
         let mut offset = None;
@@ -74,6 +81,7 @@ impl Copying {
         }
     }
 
+    /// Reports the partitions of a mirror that this broker leads.
     pub(super) fn progress(&self, mirror: &str) -> Vec<PartitionProgress> {
         let (image, now) = (self.host.applied_image(), clock::now());
         let mut all = Vec::new();
@@ -85,14 +93,14 @@ impl Copying {
         all
     }
 
-    /// Returns the copiers that run from now on.
+    /// Starts the copiers that `image` needs, and ends the others. Returns those that run, by the name of their mirror.
     fn assign(
         &self,
         image: &ClusterImage,
-        mut before: BTreeMap<String, Running>,
-    ) -> BTreeMap<String, Running> {
+        mut before: BTreeMap<String, CopierTask>,
+    ) -> BTreeMap<String, CopierTask> {
         let mut copiers = BTreeMap::new();
-        let mut statuses = Statuses::new();
+        let mut statuses = CopyStatuses::new();
         for mirror in image.mirrors() {
             let targets = self.targets(image, mirror, &mut statuses);
             if targets.is_empty() {
@@ -108,10 +116,15 @@ impl Copying {
         copiers
     }
 
-    /// The partitions of a mirror that this broker leads and that have not failed. Adds the statuses of all that it leads to `statuses`.
-    fn targets(&self, image: &ClusterImage, mirror: &Mirror, statuses: &mut Statuses) -> Targets {
+    /// Returns the partitions of a mirror that this broker leads and that have not failed. `statuses` gets the failed ones too.
+    fn targets(
+        &self,
+        image: &ClusterImage,
+        mirror: &Mirror,
+        statuses: &mut CopyStatuses,
+    ) -> CopyTargets {
         let known = self.statuses.lock();
-        let mut targets = Targets::new();
+        let mut targets = CopyTargets::new();
         for topic in image.mirrored_topics(&mirror.name).filter(|it| it.is_mirroring()) {
             let partitions =
                 image.topic_by_id(topic.topic_id).into_iter().flat_map(|it| &it.partitions);
@@ -119,11 +132,11 @@ impl Copying {
                 let key = (topic.topic_id, index, info.leader_epoch);
                 let status = known.get(&key).cloned().unwrap_or_else(|| {
                     let complete_at_ms = mirror.complete_at_ms(topic);
-                    Arc::new(Mutex::new(Status { complete_at_ms, ..Status::default() }))
+                    Arc::new(Mutex::new(CopyStatus { complete_at_ms, ..CopyStatus::default() }))
                 });
                 statuses.insert(key, Arc::clone(&status));
                 if !matches!(topic.marks.get(&index), Some(CopyMark::Failed(_))) {
-                    let target = Target {
+                    let target = CopyTarget {
                         topic: Arc::clone(topic),
                         index,
                         leader_epoch: info.leader_epoch,
@@ -136,11 +149,11 @@ impl Copying {
         targets
     }
 
-    fn start(&self, mirror: &Mirror) -> Running {
-        let (targets, receiver) = watch::channel(Targets::new());
+    fn start(&self, mirror: &Mirror) -> CopierTask {
+        let (targets, receiver) = watch::channel(CopyTargets::new());
         let mut task = JoinSet::new();
-        task.spawn(Copier::new(&self.host, mirror).run(receiver));
-        Running { connection: mirror.connection.clone(), targets, _task: task }
+        task.spawn(MirrorCopier::new(&self.host, mirror).run(receiver));
+        CopierTask { connection: mirror.connection.clone(), targets, _task: task }
     }
 
     /// Returns `None` unless this broker has led the partition throughout, and can read its log.
@@ -157,7 +170,7 @@ impl Copying {
         let leader_epoch = leadership.leader_epoch;
         // A partition applies a stop before the image shows it, and only the image says where the copied records end.
         let is_sealed = !topic.is_mirroring() && partition.is_sealed();
-        // The order matters to the rounds. The offsets ascend, and the status counts every gap below them.
+        // The order matters to the rounds. The offsets ascend, and the status has every gap and hole below them.
         let start_offset = partition.log().start_offset();
         let last_stable_offset =
             partition.readable_end_offset(FetchIsolation::ReadCommitted, now).ok()?;
@@ -170,7 +183,9 @@ impl Copying {
             }
         };
         let status = self.statuses.lock().get(&(topic.topic_id, index, leader_epoch)).cloned();
-        let status = status.map(|it| it.lock().clone()).unwrap_or_default();
+        let mut status = status.map(|it| it.lock().clone()).unwrap_or_default();
+        let first_hole = status.holes.close_below(high_watermark);
+        let last_stable_offset = last_stable_offset.min(first_hole.unwrap_or(i64::MAX));
         let error = match topic.marks.get(&index) {
             Some(CopyMark::Failed(why)) if topic.is_mirroring() => Some(why.clone()),
             _ => status.error.as_deref().map(str::to_owned),

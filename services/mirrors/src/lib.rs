@@ -4,15 +4,18 @@
 //!    batches at their own offsets ([`copying`]).
 //! 2. A mirror never truncates. If the [`comparison`] finds that the logs have diverged, the partition stops and says so.
 //! 3. The offsets of groups and the deletions never overtake the records ([`rounds`]).
+//! 4. A copy gets the source's [`topic_settings`] before the records that they govern.
 //!
 //! A broker that has no mirror only waits for the first one.
 
 mod comparison;
 mod copying;
+mod credentials;
 pub mod nodes;
 mod operations;
 mod rounds;
 mod source;
+mod topic_settings;
 
 use std::sync::Arc;
 
@@ -22,12 +25,13 @@ use coordinators::{runtime::CoordinatorRuntime, share::ShareService};
 use futures_util::future::BoxFuture;
 use host::Host;
 
-use self::{copying::Copying, rounds::Rounds};
+use self::{copying::MirrorCopiers, rounds::MirrorRounds};
 
+/// The service that runs this broker's part of all mirrors.
 pub struct Mirrors {
     host: Arc<Host>,
-    copying: Copying,
-    rounds: Rounds,
+    copying: MirrorCopiers,
+    rounds: MirrorRounds,
 }
 
 impl Mirrors {
@@ -38,8 +42,8 @@ impl Mirrors {
     ) -> Self {
         Self {
             host: Arc::clone(host),
-            copying: Copying::new(host),
-            rounds: Rounds::new(groups, shares),
+            copying: MirrorCopiers::new(host),
+            rounds: MirrorRounds::new(groups, shares),
         }
     }
 
@@ -50,7 +54,7 @@ impl Mirrors {
         })
     }
 
-    /// The partitions of a mirror that this broker leads, stopped ones included.
+    /// Reports the partitions of a mirror that this broker leads, including the stopped ones.
     pub fn progress(&self, mirror: &str) -> Vec<PartitionProgress> {
         self.copying.progress(mirror)
     }

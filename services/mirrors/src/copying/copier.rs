@@ -29,21 +29,23 @@ use network::{backoff, clock, peer::Peer, task};
 use protocol::memory;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::warn;
+use uuid::Uuid;
 
 use super::{
-    Targets,
-    cursor::{Cursor, Setback},
-    fetcher::{Fetcher, Reply, Response},
-    locator::{Locator, Route},
-    target::{Applied, Target},
-    uncommitted::Uncommitted,
+    CopyTargets,
+    cursor::{CopyCursor, CopySetback},
+    fetcher::{PartitionReply, SourceFetcher, SourceResponse},
+    locator::{LeaderLocator, SourceRoute},
+    settings_check::{expire_soon, update_settings},
+    target::{AppliedResponse, CopyTarget},
+    uncommitted::UncommittedAppends,
 };
 
 /// With two connections to a broker, one response travels while the other is appended, and TCP has two windows for a long link.
 const CONNECTIONS_PER_BROKER: i32 = 2;
 
-/// The bytes of records in all responses that a mirror has in flight, and the range for one of them. A response takes a round trip, so at
-/// 60 ms it needs several megabytes to fill the link.
+/// The bytes of records in all responses that a mirror has in flight, and the range for one connection's share. A response takes a round
+/// trip, so at 60 ms it needs several megabytes to fill the link. A fetcher requests less than its share if the link or the source is slow.
 const RESPONSES_SIZE_MAX: usize = 96 << 20;
 const RESPONSE_SIZE_MIN: usize = 64 << 10;
 const RESPONSE_SIZE_MAX: usize = 16 << 20;
@@ -57,79 +59,86 @@ const WARN_AFTER_FAILURES: usize = 6;
 /// The interval between lookups of all leaders. A leader that was replaced may be frozen, or may go on responding without records.
 const REFRESH_INTERVAL_MS: i64 = 5000;
 
-/// The interval at which the partitions that have caught up note the time.
+/// The interval at which the idle partitions record that they are still up to date.
 const SWEEP_INTERVAL_MS: i64 = 1000;
 
 /// The most partitions that are opened or marked at a time.
 const PARTITIONS_AT_A_TIME: usize = 128;
 
-/// The source chooses the words of some errors, and each partition reports them.
+/// The length at which an error is cut. The source chooses the words of some errors, and each partition reports them.
 const ERROR_CHARS_MAX: usize = 500;
 
 /// The address of a source's broker, and the number of the connection.
 type FetcherId = (Arc<str>, i32);
 
-pub(super) struct Copier {
+/// The state of all partitions that this broker copies for one mirror.
+pub(super) struct MirrorCopier {
     host: Arc<Host>,
     mirror: String,
     partitions: BTreeMap<PartitionKey, CopiedPartition>,
-    /// The partitions in [`State::Waiting`], by the end of their backoff.
+    /// The partitions in [`CopyState::Waiting`], by the end of their backoff.
     waiting: BTreeSet<(i64, PartitionKey)>,
-    /// The partitions in [`State::Unrouted`] that wait for the next lookup, and those that wait for the one in flight. An older response
-    /// could still show a topic that has been created again.
+    /// The partitions in [`CopyState::Unrouted`] that wait for the next lookup, and those that wait for the one in flight. An older
+    /// response could still show a topic that has been created again.
     unrouted: BTreeSet<PartitionKey>,
     routing: BTreeSet<PartitionKey>,
-    /// It is `None` during a lookup.
-    locator: Option<Box<Locator>>,
-    /// It is known from the first lookup on, and so before there is a fetcher.
+    /// The locator is `None` during a lookup, because the lookup's task owns it.
+    locator: Option<Box<LeaderLocator>>,
+    /// The dialer is known from the first lookup on, and so before there is a fetcher.
     dialer: Option<Arc<BrokerDialer>>,
+    /// The number of lookups that have failed in a row.
     lookup_failures: usize,
+    /// The earliest time for the next lookup.
     lookup_due_ms: i64,
+    /// The time at which the leaders of all partitions are looked up again.
     refresh_due_ms: i64,
-    /// Each fetcher, and when its next sweep is due.
-    fetchers: BTreeMap<FetcherId, (Fetcher, i64)>,
-    /// The marks that the controller is yet to be told of. One that gets lost is found again after the partition's backoff.
+    /// Each fetcher, with the time at which its next [sweep](Self::sweep) is due.
+    fetchers: BTreeMap<FetcherId, (SourceFetcher, i64)>,
+    /// The marks that have not yet been sent to the controller. A mark that gets lost is found again after the partition's backoff.
     marks: BTreeMap<PartitionKey, MirrorChange>,
+    /// Whether marks are on their way to the controller.
     is_marking: bool,
-    uncommitted: Uncommitted,
-    calls: JoinSet<Event>,
+    uncommitted: UncommittedAppends,
+    calls: JoinSet<CallOutcome>,
     log_throttle: LogThrottle,
 }
 
 struct CopiedPartition {
-    target: Arc<Target>,
-    state: State,
-    /// The cursor in use, or the last one.
-    cursor: Option<Cursor>,
-    /// The errors since the partition last appended or was up to date.
+    target: Arc<CopyTarget>,
+    state: CopyState,
+    /// The cursor that is in use, or else the last one that was.
+    cursor: Option<CopyCursor>,
+    /// The number of errors since the partition last appended or was up to date.
     failures: usize,
 }
 
-enum State {
-    /// `is_open` says that the cursor is still new, because only the lookup has failed.
-    Waiting {
-        until_ms: i64,
-        is_open: bool,
-    },
+enum CopyState {
+    /// The partition waits for the end of its backoff. With `is_open`, only the lookup has failed, so the cursor is still unused.
+    Waiting { until_ms: i64, is_open: bool },
+    /// The partition has a new cursor, and waits for a lookup of its leader at the source.
     Unrouted,
-    Fetching {
-        fetcher: FetcherId,
-        source_epoch: i32,
-    },
+    /// The partition is in the session of a fetcher, whose broker leads it in `source_epoch`.
+    Fetching { fetcher: FetcherId, source_epoch: i32 },
 }
 
-/// The end of a call.
-enum Event {
-    Located(Box<Locator>, Result<LeaderMap, String>),
-    Responded {
-        fetcher: FetcherId,
-        sent_at_ms: i64,
-        outcome: Box<Result<(Peer, Response), String>>,
-    },
+/// The result of one of the tasks in which the copier's requests run.
+enum CallOutcome {
+    Located(Box<LeaderLocator>, Result<LeaderMap, String>),
+    Responded(Box<SourceExchange>),
+    /// The topics of a response have got the source's settings, so its records may be appended.
+    SettingsChecked(Box<SourceExchange>),
     Marked,
 }
 
-impl Copier {
+/// A fetcher's request to the source that has ended.
+struct SourceExchange {
+    fetcher: FetcherId,
+    sent_at_ms: i64,
+    /// The connection and the response, or the reason why the connection is lost.
+    outcome: Result<(Peer, SourceResponse), String>,
+}
+
+impl MirrorCopier {
     pub(super) fn new(host: &Arc<Host>, mirror: &Mirror) -> Self {
         Self {
             host: Arc::clone(host),
@@ -138,7 +147,7 @@ impl Copier {
             waiting: BTreeSet::new(),
             unrouted: BTreeSet::new(),
             routing: BTreeSet::new(),
-            locator: Some(Box::new(Locator::new(mirror.connection.clone()))),
+            locator: Some(Box::new(LeaderLocator::new(host, mirror.connection.clone()))),
             dialer: None,
             lookup_failures: 0,
             lookup_due_ms: 0,
@@ -146,14 +155,14 @@ impl Copier {
             fetchers: BTreeMap::new(),
             marks: BTreeMap::new(),
             is_marking: false,
-            uncommitted: Uncommitted::default(),
+            uncommitted: UncommittedAppends::default(),
             calls: JoinSet::new(),
             log_throttle: LogThrottle::default(),
         }
     }
 
     /// Runs until the sender of `targets` is dropped.
-    pub(super) async fn run(mut self, mut targets: watch::Receiver<Targets>) {
+    pub(super) async fn run(mut self, mut targets: watch::Receiver<CopyTargets>) {
         loop {
             self.open_due().await;
             self.uncommitted.wait_for_room().await;
@@ -169,23 +178,27 @@ impl Copier {
                     Err(_) => return,
                 },
                 Some(Ok(event)) = self.calls.join_next() => match event {
-                    Event::Located(locator, leaders) => self.route(locator, leaders),
-                    Event::Responded { fetcher, sent_at_ms, outcome } => self.receive(&fetcher, sent_at_ms, *outcome).await,
-                    Event::Marked => self.is_marking = false,
+                    CallOutcome::Located(locator, leaders) => self.route(locator, leaders),
+                    CallOutcome::Responded(exchange) => match self.topics_to_check(&exchange) {
+                        topics if topics.is_empty() => self.receive(*exchange).await,
+                        topics => self.check_settings(exchange, topics),
+                    },
+                    CallOutcome::SettingsChecked(exchange) => self.receive(*exchange).await,
+                    CallOutcome::Marked => self.is_marking = false,
                 },
                 () = sleep(Duration::from_millis(pause_ms.try_into().unwrap_or(0))) => (),
             }
         }
     }
 
-    /// A partition goes on while its status is the same, which is for one of our leader epochs.
-    fn adopt(&mut self, targets: &Targets) {
+    /// Takes a new set of partitions. A partition keeps its state while its status is the same, which is for one leader epoch here.
+    fn adopt(&mut self, targets: &CopyTargets) {
         let stays = |key: &PartitionKey, partition: &CopiedPartition| {
             targets.get(key).is_some_and(|it| Arc::ptr_eq(&it.status, &partition.target.status))
         };
         let gone = self.partitions.iter().filter(|(key, it)| !stays(key, it));
         for key in Vec::from_iter(gone.map(|(key, _)| *key)) {
-            self.enter(key, State::Unrouted);
+            self.enter(key, CopyState::Unrouted);
             self.unrouted.remove(&key);
             self.partitions.remove(&key);
         }
@@ -194,7 +207,7 @@ impl Copier {
             if let Some(partition) = self.partitions.get_mut(&key) {
                 partition.target = target;
             } else {
-                let state = State::Unrouted;
+                let state = CopyState::Unrouted;
                 self.partitions
                     .insert(key, CopiedPartition { target, state, cursor: None, failures: 0 });
                 self.begin_again(key);
@@ -210,52 +223,52 @@ impl Copier {
             .min()
     }
 
-    fn spawn(&mut self, call: impl Future<Output = Event> + Send + 'static) {
-        let call: Pin<Box<dyn Future<Output = Event> + Send>> = Box::pin(call);
+    fn spawn(&mut self, call: impl Future<Output = CallOutcome> + Send + 'static) {
+        let call: Pin<Box<dyn Future<Output = CallOutcome> + Send>> = Box::pin(call);
         self.calls.spawn(call);
     }
 }
 
 /// The states of a partition.
-impl Copier {
+impl MirrorCopier {
     /// Takes a partition out of its state, and files it under the new one. The caller adds it to a fetcher.
-    fn enter(&mut self, key: PartitionKey, state: State) {
+    fn enter(&mut self, key: PartitionKey, state: CopyState) {
         let Some(partition) = self.partitions.get_mut(&key) else { return };
         match std::mem::replace(&mut partition.state, state) {
-            State::Waiting { until_ms, .. } => _ = self.waiting.remove(&(until_ms, key)),
-            State::Unrouted => _ = self.unrouted.remove(&key) || self.routing.remove(&key),
-            State::Fetching { fetcher, .. } => {
+            CopyState::Waiting { until_ms, .. } => _ = self.waiting.remove(&(until_ms, key)),
+            CopyState::Unrouted => _ = self.unrouted.remove(&key) || self.routing.remove(&key),
+            CopyState::Fetching { fetcher, .. } => {
                 if let Some((fetcher, _)) = self.fetchers.get_mut(&fetcher) {
                     fetcher.remove(key);
                 }
             }
         }
         match partition.state {
-            State::Waiting { until_ms, .. } => _ = self.waiting.insert((until_ms, key)),
-            State::Unrouted => _ = self.unrouted.insert(key),
-            State::Fetching { .. } => (),
+            CopyState::Waiting { until_ms, .. } => _ = self.waiting.insert((until_ms, key)),
+            CopyState::Unrouted => _ = self.unrouted.insert(key),
+            CopyState::Fetching { .. } => (),
         }
         let mut status = partition.target.status();
         (status.compared_epoch, status.source_high_watermark) = (None, None);
     }
 
     fn begin_again(&mut self, key: PartitionKey) {
-        self.enter(key, State::Waiting { until_ms: 0, is_open: false });
+        self.enter(key, CopyState::Waiting { until_ms: 0, is_open: false });
     }
 
     /// Shows why a partition has stopped, and lets it begin again after a backoff.
-    fn set_back(&mut self, key: PartitionKey, setback: Setback) {
+    fn set_back(&mut self, key: PartitionKey, setback: CopySetback) {
         let Some(partition) = self.partitions.get_mut(&key) else { return };
         let (topic, index) = (&partition.target.topic, partition.target.index);
         let (why, is_notable) = match &setback {
-            Setback::Retry(why) => (why.as_str(), WARN_AFTER_FAILURES <= partition.failures),
-            Setback::ShortGap { .. } => (
+            CopySetback::Retry(why) => (why.as_str(), WARN_AFTER_FAILURES <= partition.failures),
+            CopySetback::ShortGap { .. } => (
                 "the source has purged an open transaction. The copy deletes its older records too when the mirror's other \
                  partitions have caught up, and then goes on",
                 WARN_AFTER_FAILURES <= partition.failures,
             ),
-            Setback::Mark(CopyMark::Failed(why)) => (why.as_str(), true),
-            Setback::Mark(CopyMark::Incomplete) => (
+            CopySetback::Mark(CopyMark::Failed(why)) => (why.as_str(), true),
+            CopySetback::Mark(CopyMark::Incomplete) => (
                 "the source has compacted records since the copy fell behind by more than delete.retention.ms, so tombstones may be \
                  missing. The copy goes on when it is marked as incomplete",
                 true,
@@ -272,17 +285,17 @@ impl Copier {
         }
         partition.target.status().error = Some(why);
         partition.target.status().awaited_start_offset = match setback {
-            Setback::ShortGap { end_offset } => Some(end_offset),
+            CopySetback::ShortGap { end_offset } => Some(end_offset),
             _ => None,
         };
-        if let Setback::Mark(mark) = setback {
+        if let CopySetback::Mark(mark) = setback {
             let (topic_id, leader_epoch) = (topic.topic_id, partition.target.leader_epoch);
             self.marks.insert(key, MirrorChange::Mark { topic_id, index, leader_epoch, mark });
         }
         let until_ms = clock::steady_now() + backoff_ms(partition.failures);
         partition.failures = partition.failures.saturating_add(1);
-        let is_open = matches!(partition.state, State::Unrouted);
-        self.enter(key, State::Waiting { until_ms, is_open });
+        let is_open = matches!(partition.state, CopyState::Unrouted);
+        self.enter(key, CopyState::Waiting { until_ms, is_open });
     }
 
     /// Opens the partitions whose backoff has ended.
@@ -292,14 +305,14 @@ impl Copier {
         for key in Vec::from_iter(due.take(PARTITIONS_AT_A_TIME).map(|(_, key)| *key)) {
             match self.partitions.get(&key) {
                 Some(CopiedPartition {
-                    state: State::Waiting { is_open: false, .. },
+                    state: CopyState::Waiting { is_open: false, .. },
                     target,
                     cursor,
                     ..
                 }) => {
                     jobs.push((key, Arc::clone(target), *cursor));
                 }
-                _ => self.enter(key, State::Unrouted),
+                _ => self.enter(key, CopyState::Unrouted),
             }
         }
         for (key, opened) in
@@ -308,7 +321,7 @@ impl Copier {
             match (opened, self.partitions.get_mut(&key)) {
                 (Ok(cursor), Some(partition)) => {
                     partition.cursor = Some(cursor);
-                    self.enter(key, State::Unrouted);
+                    self.enter(key, CopyState::Unrouted);
                 }
                 (Ok(_), None) => (),
                 (Err(setback), _) => self.set_back(key, setback),
@@ -319,9 +332,9 @@ impl Copier {
     /// Does `work` for each partition on one blocking thread. If a log directory hangs, all of them fail, and the thread is left behind.
     fn on_disk<I: Send + 'static, T: Send + 'static>(
         &self,
-        jobs: Vec<(PartitionKey, Arc<Target>, I)>,
-        work: fn(&Host, &Target, I) -> Result<T, Setback>,
-    ) -> impl Future<Output = Vec<(PartitionKey, Result<T, Setback>)>> + Send + use<I, T> {
+        jobs: Vec<(PartitionKey, Arc<CopyTarget>, I)>,
+        work: fn(&Host, &CopyTarget, I) -> Result<T, CopySetback>,
+    ) -> impl Future<Output = Vec<(PartitionKey, Result<T, CopySetback>)>> + Send + use<I, T> {
         let host = Arc::clone(&self.host);
         async move {
             if jobs.is_empty() {
@@ -340,7 +353,7 @@ impl Copier {
             });
             let hang = async {
                 let is_suspended =
-                    |target: &Target| target.partition(&host).is_ok_and(|it| it.is_suspended());
+                    |target: &CopyTarget| target.partition(&host).is_ok_and(|it| it.is_suspended());
                 sleep(Duration::from_secs(1)).await;
                 while !targets.iter().any(|(_, target)| is_suspended(target)) {
                     sleep(Duration::from_secs(1)).await;
@@ -354,7 +367,7 @@ impl Copier {
                 },
                 () = hang => "a log directory of the copy's leader hangs".to_owned(),
             };
-            targets.iter().map(|(key, _)| (*key, Err(Setback::Retry(why.clone())))).collect()
+            targets.iter().map(|(key, _)| (*key, Err(CopySetback::Retry(why.clone())))).collect()
         }
     }
 
@@ -371,13 +384,13 @@ impl Copier {
             for (_, mark) in marks {
                 let _ = host.link().change_mirror(mark).await;
             }
-            Event::Marked
+            CallOutcome::Marked
         });
     }
 }
 
 /// The leaders at the source.
-impl Copier {
+impl MirrorCopier {
     fn next_lookup_ms(&self) -> Option<i64> {
         let wanted_ms = if self.unrouted.is_empty() { self.refresh_due_ms } else { 0 };
         self.locator.is_some().then_some(self.lookup_due_ms.max(wanted_ms))
@@ -396,11 +409,12 @@ impl Copier {
         let topics = BTreeSet::from_iter(wanted.map(|(_, it)| it.target.topic.name.clone()));
         self.spawn(async move {
             let leaders = locator.locate(&topics).await;
-            Event::Located(locator, leaders)
+            CallOutcome::Located(locator, leaders)
         });
     }
 
-    fn route(&mut self, locator: Box<Locator>, leaders: Result<LeaderMap, String>) {
+    /// Takes the result of a lookup. It gives the partitions that have waited to their fetchers, and restarts those with a new leader.
+    fn route(&mut self, locator: Box<LeaderLocator>, leaders: Result<LeaderMap, String>) {
         self.lookup_failures =
             if leaders.is_ok() { 0 } else { self.lookup_failures.saturating_add(1) };
         let rounds = self.lookup_failures / locator.address_count();
@@ -411,8 +425,8 @@ impl Copier {
             Err(why) => return self.report_unreachable(&why),
         };
         let replaced = self.partitions.iter().filter(|(_, partition)| {
-            let State::Fetching { source_epoch, .. } = partition.state else { return false };
-            let route = Route::of(&leaders, &partition.target.topic, partition.target.index);
+            let CopyState::Fetching { source_epoch, .. } = partition.state else { return false };
+            let route = SourceRoute::of(&leaders, &partition.target.topic, partition.target.index);
             route.is_ok_and(|it| source_epoch < it.leader_epoch)
         });
         for key in Vec::from_iter(replaced.map(|(key, _)| *key)) {
@@ -423,7 +437,7 @@ impl Copier {
         }
     }
 
-    /// The partitions keep waiting for a lookup, which has a backoff of its own.
+    /// Shows why a lookup has failed. The partitions keep waiting for the next one, which has a backoff of its own.
     fn report_unreachable(&mut self, why: &str) {
         let why = shortened(why);
         self.unrouted.append(&mut self.routing);
@@ -440,35 +454,38 @@ impl Copier {
         else {
             return;
         };
-        let route = match Route::of(leaders, &target.topic, target.index) {
+        let route = match SourceRoute::of(leaders, &target.topic, target.index) {
             Ok(route) => route,
-            Err(why) => return self.set_back(key, Setback::Retry(why)),
+            Err(why) => return self.set_back(key, CopySetback::Retry(why)),
         };
         let id: FetcherId = (route.address.into(), target.index % CONNECTIONS_PER_BROKER);
         let (fetcher, _) = self.fetchers.entry(id.clone()).or_default();
         fetcher.add(key, &target.topic.name, route.leader_epoch, *cursor);
-        self.enter(key, State::Fetching { fetcher: id, source_epoch: route.leader_epoch });
+        self.enter(key, CopyState::Fetching { fetcher: id, source_epoch: route.leader_epoch });
     }
 }
 
 /// Fetches and their responses.
-impl Copier {
+impl MirrorCopier {
     fn send_fetches(&mut self, now: i64) {
         let Some(dialer) = self.dialer.clone() else { return };
         let share = memory::scaled(RESPONSES_SIZE_MAX) / self.fetchers.len().max(1);
-        let max_bytes =
-            i32::try_from(share.clamp(RESPONSE_SIZE_MIN, RESPONSE_SIZE_MAX)).unwrap_or(i32::MAX);
+        let size_max = share.clamp(RESPONSE_SIZE_MIN, RESPONSE_SIZE_MAX);
         for id in Vec::from_iter(self.fetchers.keys().cloned()) {
             let Some((fetcher, _)) = self.fetchers.get_mut(&id) else { continue };
             let is_due = fetcher.due_ms().is_some_and(|due| due <= now);
             if (is_due || fetcher.keys().next().is_none()) && fetcher.has_ended() {
                 self.end_fetcher(&id, "the connection to the source's leader has ended");
             } else if is_due {
-                let (call, sent_at_ms) = (fetcher.next_call(max_bytes, now), clock::now());
+                let (call, sent_at_ms) = (fetcher.next_call(size_max, now), clock::now());
                 let dialer = Arc::clone(&dialer);
                 self.spawn(async move {
-                    let outcome = Box::new(call.send(&dialer, &id.0).await);
-                    Event::Responded { fetcher: id, sent_at_ms, outcome }
+                    let outcome = call.send(&dialer, &id.0).await;
+                    CallOutcome::Responded(Box::new(SourceExchange {
+                        fetcher: id,
+                        sent_at_ms,
+                        outcome,
+                    }))
                 });
             }
         }
@@ -477,16 +494,59 @@ impl Copier {
     fn end_fetcher(&mut self, id: &FetcherId, why: &str) {
         let Some((fetcher, _)) = self.fetchers.remove(id) else { return };
         for key in fetcher.keys() {
-            self.set_back(key, Setback::Retry(why.to_owned()));
+            self.set_back(key, CopySetback::Retry(why.to_owned()));
         }
     }
 
-    async fn receive(
+    /// Returns the topics whose settings must be [checked](super::settings_check) before the response is applied. Each has the copy's id.
+    fn topics_to_check(&self, exchange: &SourceExchange) -> BTreeMap<String, Uuid> {
+        let mut topics = BTreeMap::new();
+        let (Some((fetcher, _)), Ok((_, response))) =
+            (self.fetchers.get(&exchange.fetcher), &exchange.outcome)
+        else {
+            return topics;
+        };
+        let now = clock::now();
+        for (key, records) in fetcher.preview(response) {
+            let Some(CopiedPartition { target, cursor: Some(cursor), .. }) =
+                self.partitions.get(&key)
+            else {
+                continue;
+            };
+            let partition = target.partition(&self.host);
+            if !cursor.is_compared
+                || partition.is_ok_and(|it| expire_soon(records, &it.log().settings(), now))
+            {
+                topics.insert(target.topic.name.clone(), target.topic.topic_id);
+            }
+        }
+        topics
+    }
+
+    /// Checks the settings on the connection of the response. The source's leader knows all settings that have governed its records.
+    fn check_settings(
         &mut self,
-        id: &FetcherId,
-        sent_at_ms: i64,
-        outcome: Result<(Peer, Response), String>,
+        mut exchange: Box<SourceExchange>,
+        topics: BTreeMap<String, Uuid>,
     ) {
+        let host = Arc::clone(&self.host);
+        let request_timeout = self.dialer.as_ref().map_or(Duration::ZERO, |it| it.request_timeout);
+        self.spawn(async move {
+            if let Ok((peer, response)) = &mut exchange.outcome {
+                let timeout =
+                    request_timeout + Duration::from_millis(response.throttle_ms().into());
+                if let Err(why) = update_settings(&host, peer, &topics, timeout).await {
+                    exchange.outcome = Err(why);
+                }
+            }
+            CallOutcome::SettingsChecked(exchange)
+        });
+    }
+
+    /// Applies a response to its partitions, or ends the fetcher if its request has failed.
+    async fn receive(&mut self, exchange: SourceExchange) {
+        let SourceExchange { fetcher: id, sent_at_ms, outcome } = exchange;
+        let id = &id;
         let Some((fetcher, _)) = self.fetchers.get_mut(id) else { return };
         let replies = outcome.and_then(|(peer, response)| {
             fetcher.peer = Some(peer);
@@ -504,17 +564,20 @@ impl Copier {
                 continue;
             };
             match reply {
-                Reply::Records(data) => jobs.push((key, Arc::clone(target), (*cursor, data))),
-                Reply::Start(offset) => match cursor.skip_to(offset).map(|()| *cursor) {
+                PartitionReply::Records(data) => {
+                    jobs.push((key, Arc::clone(target), (*cursor, data)))
+                }
+                PartitionReply::Start(offset) => match cursor.skip_to(offset).map(|()| *cursor) {
                     Ok(cursor) => self.advance(key, cursor),
                     Err(setback) => self.set_back(key, setback),
                 },
-                Reply::Refused(why) => self.set_back(key, Setback::Retry(why)),
+                PartitionReply::Refused(why) => self.set_back(key, CopySetback::Retry(why)),
             }
         }
-        let apply = |host: &Host, target: &Target, (cursor, data): (Cursor, Box<PartitionData>)| {
-            target.apply(host, cursor, &data, clock::now())
-        };
+        let apply =
+            |host: &Host, target: &CopyTarget, (cursor, data): (CopyCursor, Box<PartitionData>)| {
+                target.apply(host, cursor, &data, clock::now())
+            };
         for (key, applied) in self.on_disk(jobs, apply).await {
             match applied {
                 Ok(applied) => self.record(key, applied, sent_at_ms),
@@ -524,22 +587,24 @@ impl Copier {
         self.sweep(id, sent_at_ms);
     }
 
-    fn advance(&mut self, key: PartitionKey, cursor: Cursor) {
+    /// Gives a partition and its fetcher the cursor for the next request.
+    fn advance(&mut self, key: PartitionKey, cursor: CopyCursor) {
         let Some(partition) = self.partitions.get_mut(&key) else { return };
         partition.cursor = Some(cursor);
-        if let State::Fetching { fetcher, .. } = &partition.state
+        if let CopyState::Fetching { fetcher, .. } = &partition.state
             && let Some((fetcher, _)) = self.fetchers.get_mut(fetcher)
         {
             fetcher.advance(key, cursor);
         }
     }
 
-    fn record(&mut self, key: PartitionKey, applied: Applied, sent_at_ms: i64) {
-        let Applied { cursor, source_high_watermark, appended, size } = applied;
+    /// Updates the status of a partition after its part of a response has been appended.
+    fn record(&mut self, key: PartitionKey, applied: AppliedResponse, sent_at_ms: i64) {
+        let AppliedResponse { cursor, source_high_watermark, appended, size } = applied;
         self.advance(key, cursor);
         let Some(CopiedPartition {
             target,
-            state: State::Fetching { source_epoch, .. },
+            state: CopyState::Fetching { source_epoch, .. },
             failures,
             ..
         }) = self.partitions.get_mut(&key)
@@ -553,7 +618,7 @@ impl Copier {
         if is_up_to_date {
             status.complete_at_ms = sent_at_ms;
         }
-        // A comparison alone is no success. It passes before each attempt at a damaged batch.
+        // A comparison alone does not end the backoff, because it also passes before each attempt at a damaged batch.
         if is_up_to_date || appended.is_some() {
             (*failures, status.error, status.awaited_start_offset) = (0, None, None);
         }
@@ -562,7 +627,7 @@ impl Copier {
         }
     }
 
-    /// An incremental response leaves out the partitions without news. Those that were up to date still are.
+    /// Records that the idle partitions of a fetcher are still up to date. An incremental response leaves them out.
     fn sweep(&mut self, id: &FetcherId, sent_at_ms: i64) {
         let now = clock::steady_now();
         let Some((fetcher, due_ms)) = self.fetchers.get_mut(id) else { return };

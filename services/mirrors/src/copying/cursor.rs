@@ -7,42 +7,40 @@
 
 use cluster::mirrors::CopyMark;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use protocol::{
-    batch::{Batch, BatchError, BatchHeader},
-    records::control::ProducerReset,
-};
+use protocol::batch::{Batch, BatchError, BatchHeader};
 use storage::log::first_gap;
 
-use crate::comparison::{Comparison, committed_batches, compare};
+use crate::comparison::{RecordComparison, committed_batches, compare, records_from};
 
 const NO_EPOCH: i32 = -1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Cursor {
-    /// The end of the copy.
+pub(super) struct CopyCursor {
+    /// The end offset of the copy's log.
     pub(super) end_offset: i64,
-    /// Below the end while the last batch is to be compared, and above it if the source starts there.
+    /// The offset of the next fetch. It is below the end until the last batch is compared, and above the end if the source starts there.
     pub(super) fetch_offset: i64,
-    /// The source's leader epoch of the last batch. The log has ours in its place, so a new leader does not know it.
+    /// The source's leader epoch of the last batch. The copy's log has this cluster's epoch instead, so a new leader does not know it.
     pub(super) last_epoch: i32,
+    /// Whether the source has been found to agree with the copy's last batch.
     pub(super) is_compared: bool,
 }
 
-/// The appends that one response calls for.
+/// The appends that follow from one response of the source.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Step {
-    /// The source has deleted the offsets up to here, so they are filled first.
+pub(super) struct CopyStep {
+    /// The end of a gap whose records the source has deleted. The gap is filled before the batches are appended.
     pub(super) gap_end: Option<i64>,
     pub(super) batches: Vec<Batch>,
-    /// Compaction has removed records before the batches, between them or within them.
-    pub(super) is_compacted: bool,
+    /// The first offset before, between or within the batches at which the source has no record. See [`super::holes`].
+    pub(super) first_hole: Option<i64>,
     /// The cursor after the appends.
-    pub(super) next: Cursor,
+    pub(super) next: CopyCursor,
 }
 
-/// Why a cursor ends.
+/// The reason why a cursor ends, which decides how its partition goes on.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Setback {
+pub(super) enum CopySetback {
     /// The partition begins again after a backoff.
     Retry(String),
     /// The partition waits until the metadata has this mark.
@@ -51,8 +49,8 @@ pub(super) enum Setback {
     ShortGap { end_offset: i64 },
 }
 
-impl Cursor {
-    /// `last` is the copy's last batch. `previous` is the cursor that has ended, if this leader had one.
+impl CopyCursor {
+    /// Begins at the copy's last batch, `last`. `previous` is the cursor that has ended, if this leader had one.
     pub(super) fn new(end_offset: i64, last: Option<&BatchHeader>, previous: Option<Self>) -> Self {
         let previous = previous.filter(|it| it.end_offset == end_offset);
         Self {
@@ -64,7 +62,7 @@ impl Cursor {
     }
 
     /// Goes on at the source's start, after the source has called the fetch offset out of range.
-    pub(super) fn skip_to(&mut self, source_start: i64) -> Result<(), Setback> {
+    pub(super) fn skip_to(&mut self, source_start: i64) -> Result<(), CopySetback> {
         // A source also says "out of range" if it does not know the epoch.
         let had_epoch = std::mem::replace(&mut self.last_epoch, NO_EPOCH) != NO_EPOCH;
         if source_start <= self.fetch_offset && !had_epoch {
@@ -74,13 +72,18 @@ impl Cursor {
         Ok(())
     }
 
-    /// `data` has no error code. `last` is the copy's last batch, which is needed only until the cursor is compared.
-    pub(super) fn step(self, data: &PartitionData, last: Option<&Batch>) -> Result<Step, Setback> {
+    /// Decides what to append from a response without an error code. `last` is the copy's last batch, until that has been compared.
+    pub(super) fn step(
+        self,
+        data: &PartitionData,
+        last: Option<&Batch>,
+    ) -> Result<CopyStep, CopySetback> {
         let high_watermark = data.high_watermark;
         let records = data.records.clone().unwrap_or_default();
         let mut batches =
             committed_batches(records, high_watermark).map_err(|it| self.unusable(it))?;
-        if let Some(Comparison::Different(why)) = last.map(|it| compare(it, &batches)) {
+        let comparison = last.map(|it| compare(it, &batches));
+        if let Some(RecordComparison::Different(why)) = comparison {
             return Err(failed(why));
         }
         if high_watermark < self.end_offset.max(self.fetch_offset) {
@@ -98,14 +101,21 @@ impl Cursor {
             _ => return Ok(Self { last_epoch: NO_EPOCH, ..self }.stay()),
         }
         if batches.is_empty() && self.fetch_offset < high_watermark {
-            // Other partitions have filled the response.
+            // Other partitions have filled the response, or the source has withheld the records.
             return Ok(self.stay());
         }
         batches.retain(|it| self.end_offset < it.header().next_offset());
+        // A source that builds new batches for each fetch can send one that begins with records which the copy already has.
+        if let Some(first) = batches.first_mut()
+            && first.header().base_offset < self.end_offset
+            && (self.is_compared || comparison == Some(RecordComparison::Equal))
+        {
+            *first = records_from(first, self.end_offset).map_err(|it| self.unusable(it))?;
+        }
         self.advance(batches)
     }
 
-    fn advance(self, batches: Vec<Batch>) -> Result<Step, Setback> {
+    fn advance(self, batches: Vec<Batch>) -> Result<CopyStep, CopySetback> {
         let first = batches.first().map_or(i64::MAX, |it| it.header().base_offset);
         if first < self.end_offset {
             return Err(failed(format!(
@@ -115,48 +125,49 @@ impl Cursor {
         }
         let gap_end = Some(self.fetch_offset.min(first)).filter(|it| self.end_offset < *it);
         let mut end_offset = gap_end.unwrap_or(self.end_offset);
-        let is_compacted = first_gap(end_offset, &batches).is_some();
+        let first_hole = first_gap(end_offset, &batches);
         let mut last_epoch = self.last_epoch;
         for header in batches.iter().map(Batch::header) {
             if header.base_offset < end_offset {
                 let why = format!("the source's batches are out of order at offset {end_offset}");
-                return Err(Setback::Retry(why));
+                return Err(CopySetback::Retry(why));
             }
             (end_offset, last_epoch) = (header.next_offset(), header.leader_epoch.max(NO_EPOCH));
         }
         let next = Self { end_offset, fetch_offset: end_offset, last_epoch, is_compared: true };
-        Ok(Step { gap_end, batches, is_compacted, next })
+        Ok(CopyStep { gap_end, batches, first_hole, next })
     }
 
-    fn stay(self) -> Step {
-        Step { gap_end: None, batches: Vec::new(), is_compacted: false, next: self }
+    /// Returns the step that appends nothing.
+    fn stay(self) -> CopyStep {
+        CopyStep { gap_end: None, batches: Vec::new(), first_hole: None, next: self }
     }
 
-    fn source_ends_early(self) -> Setback {
-        Setback::Retry(format!(
+    fn source_ends_early(self) -> CopySetback {
+        CopySetback::Retry(format!(
             "the source's log ends before offset {}, where the copy ends. The source may have lost records",
             self.end_offset
         ))
     }
 
-    fn unusable(self, err: BatchError) -> Setback {
+    fn unusable(self, err: BatchError) -> CopySetback {
         let offset = self.fetch_offset;
         match err {
             BatchError::Magic(magic @ (0 | 1)) => failed(format!(
                 "the source's records at offset {offset} have the message format v{magic}, and only v2 can be copied"
             )),
-            err => Setback::Retry(format!(
+            err => CopySetback::Retry(format!(
                 "the source sends a damaged batch at offset {offset}: {err}"
             )),
         }
     }
 }
 
-impl Step {
-    /// Whether records are missing that the source once had. A source that is a copy itself fills its gaps with resets.
+impl CopyStep {
+    /// Whether the source has deleted records before they were copied. A source that is a copy itself sends its gaps as fillers.
     pub(super) fn has_gap(&self) -> bool {
-        let fills_gap = |it: &Batch| ProducerReset::of(it) == Some(ProducerReset::Gap);
-        self.gap_end.is_some() || self.is_compacted || self.batches.iter().any(fills_gap)
+        let fills_gap = |it: &Batch| it.header().fills_gap();
+        self.gap_end.is_some() || self.batches.iter().any(fills_gap)
     }
 
     /// Whether compaction may have removed tombstones or markers that the copy needs. They stay for `delete.retention.ms`, and the copy has
@@ -167,12 +178,12 @@ impl Step {
         retention_ms: i64,
         now: i64,
     ) -> bool {
-        self.is_compacted && retention_ms < now.saturating_sub(complete_at_ms)
+        self.first_hole.is_some() && retention_ms < now.saturating_sub(complete_at_ms)
     }
 }
 
-pub(super) fn failed(why: String) -> Setback {
-    Setback::Mark(CopyMark::Failed(why))
+pub(super) fn failed(why: String) -> CopySetback {
+    CopySetback::Mark(CopyMark::Failed(why))
 }
 
 #[cfg(test)]
@@ -191,14 +202,14 @@ mod tests {
         assert_eq!(step.batches, [batch(8, "de")]);
         assert_eq!(
             step.next,
-            Cursor { end_offset: 10, fetch_offset: 10, last_epoch: 3, is_compared: true }
+            CopyCursor { end_offset: 10, fetch_offset: 10, last_epoch: 3, is_compared: true }
         );
         assert!(!step.has_gap());
     }
 
     #[test]
     fn an_empty_copy_of_an_empty_source_counts_as_compared() {
-        assert!(Cursor::new(0, None, None).step(&data(0, &[]), None).unwrap().next.is_compared);
+        assert!(CopyCursor::new(0, None, None).step(&data(0, &[]), None).unwrap().next.is_compared);
     }
 
     #[test]
@@ -242,17 +253,23 @@ mod tests {
             cursor.skip_to(start).unwrap();
             let step = cursor.step(&response, Some(&last)).unwrap();
             assert_eq!((step.gap_end, step.next.fetch_offset), (gap_end, end_offset), "{start}");
-            assert_eq!((step.has_gap(), step.is_compacted), (gap_end.is_some(), false), "{start}");
+            assert_eq!((step.has_gap(), step.first_hole), (gap_end.is_some(), None), "{start}");
         }
     }
 
     #[test]
     fn a_gap_that_the_source_has_filled_counts_even_if_it_has_one_offset() {
-        let has_gap = |reset: ProducerReset| {
-            let response = data(1, &[reset.batch(0, 0, 0)]);
-            Cursor::new(0, None, None).step(&response, None).unwrap().has_gap()
-        };
-        assert_eq!([ProducerReset::Gap, ProducerReset::Seal].map(has_gap), [true, false]);
+        let response = data(1, &[Batch::gap_filler(0, 0).unwrap()]);
+        assert!(CopyCursor::new(0, None, None).step(&response, None).unwrap().has_gap());
+    }
+
+    #[test]
+    fn only_the_new_records_of_a_rebuilt_batch_are_appended() {
+        let last = batch(5, "abc");
+        let step = after(&last).step(&data(10, &[batch(5, "abcde")]), Some(&last)).unwrap();
+        assert_eq!(step.batches, [batch(8, "de")]);
+        let step = step.next.step(&data(11, &[batch(9, "ef")]), None).unwrap();
+        assert_eq!(step.batches, [batch(10, "f")]);
     }
 
     #[test]
@@ -263,8 +280,8 @@ mod tests {
             (vec![batch(0, "a"), batch(2, "c")], true),
             (vec![batch(0, "a_")], true),
         ] {
-            let step = Cursor::new(0, None, None).step(&data(9, &batches), None).unwrap();
-            assert_eq!((step.gap_end, step.has_gap()), (None, is_compacted));
+            let step = CopyCursor::new(0, None, None).step(&data(9, &batches), None).unwrap();
+            assert_eq!((step.has_gap(), step.first_hole.is_some()), (false, is_compacted));
             assert!(!step.may_miss_tombstones(1000, 500, 1500));
             assert_eq!(step.may_miss_tombstones(1000, 500, 1501), is_compacted);
         }
@@ -272,10 +289,10 @@ mod tests {
 
     #[test]
     fn batches_that_do_not_continue_the_copy_are_never_appended() {
-        let cursor = Cursor::new(8, None, None);
+        let cursor = CopyCursor::new(8, None, None);
         assert!(is_failed(cursor.step(&data(10, &[batch(7, "xyz")]), None)));
         let overlapping = cursor.step(&data(12, &[batch(8, "ab"), batch(9, "cde")]), None);
-        assert!(matches!(overlapping, Err(Setback::Retry(_))), "{overlapping:?}");
+        assert!(matches!(overlapping, Err(CopySetback::Retry(_))), "{overlapping:?}");
     }
 
     #[test]
@@ -283,32 +300,36 @@ mod tests {
         let step = |at: usize| {
             let mut bytes = batch(0, "a").bytes().to_vec();
             bytes[at] ^= 3;
-            Cursor::new(0, None, None).step(&data(1, &[]).with_records(Some(bytes.into())), None)
+            CopyCursor::new(0, None, None)
+                .step(&data(1, &[]).with_records(Some(bytes.into())), None)
         };
         assert!(is_failed(step(16)));
-        assert!(matches!(step(17), Err(Setback::Retry(why)) if why.contains("damaged")));
+        assert!(matches!(step(17), Err(CopySetback::Retry(why)) if why.contains("damaged")));
     }
 
     #[test]
     fn an_epoch_that_ends_below_the_copy_fails_it_and_an_unknown_one_is_forgotten() {
-        let cursor = Cursor { last_epoch: 3, ..Cursor::new(8, None, None) };
+        let cursor = CopyCursor { last_epoch: 3, ..CopyCursor::new(8, None, None) };
         let diverging = |end_offset| {
             data(20, &[]).with_diverging_epoch(
                 EpochEndOffset::default().with_epoch(2).with_end_offset(end_offset),
             )
         };
         assert!(is_failed(cursor.step(&diverging(7), None)));
-        assert_eq!(cursor.step(&diverging(8), None), Ok(Cursor::new(8, None, None).stay()));
+        assert_eq!(cursor.step(&diverging(8), None), Ok(CopyCursor::new(8, None, None).stay()));
     }
 
     #[test]
     fn the_sources_epoch_is_remembered_only_for_the_same_end() {
-        let previous = Some(Cursor { last_epoch: 3, ..Cursor::new(8, None, None) });
-        assert_eq!([8, 9].map(|end| Cursor::new(end, None, previous).last_epoch), [3, NO_EPOCH]);
+        let previous = Some(CopyCursor { last_epoch: 3, ..CopyCursor::new(8, None, None) });
+        assert_eq!(
+            [8, 9].map(|end| CopyCursor::new(end, None, previous).last_epoch),
+            [3, NO_EPOCH]
+        );
     }
 
-    fn after(last: &Batch) -> Cursor {
-        Cursor::new(last.header().next_offset(), Some(last.header()), None)
+    fn after(last: &Batch) -> CopyCursor {
+        CopyCursor::new(last.header().next_offset(), Some(last.header()), None)
     }
 
     fn data(high_watermark: i64, batches: &[Batch]) -> PartitionData {
@@ -317,7 +338,7 @@ mod tests {
             .with_records(Some(records(batches)))
     }
 
-    fn is_failed(step: Result<Step, Setback>) -> bool {
-        matches!(step, Err(Setback::Mark(CopyMark::Failed(_))))
+    fn is_failed(step: Result<CopyStep, CopySetback>) -> bool {
+        matches!(step, Err(CopySetback::Mark(CopyMark::Failed(_))))
     }
 }

@@ -2,14 +2,17 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use client::{BrokerDialer, BrokerError, Client, LeaderMap, mirrors::source_settings};
+use client::{BrokerDialer, BrokerError, Client, LeaderMap};
 use cluster::mirrors::{MirrorConnection, MirroredTopic};
+use host::Host;
 use network::task;
 use protocol::error::ErrorCode;
 
-use crate::source::explain;
+use crate::source::{self, explain};
 
-pub(super) struct Locator {
+/// A client of the source that sends only Metadata requests.
+pub(super) struct LeaderLocator {
+    host: Arc<Host>,
     connection: MirrorConnection,
     /// The first lookup builds the client.
     client: Option<Client>,
@@ -17,14 +20,14 @@ pub(super) struct Locator {
 
 /// The leader of a partition at the source.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Route<'a> {
+pub(super) struct SourceRoute<'a> {
     pub(super) address: &'a str,
     pub(super) leader_epoch: i32,
 }
 
-impl Locator {
-    pub(super) fn new(connection: MirrorConnection) -> Self {
-        Self { connection, client: None }
+impl LeaderLocator {
+    pub(super) fn new(host: &Arc<Host>, connection: MirrorConnection) -> Self {
+        Self { host: Arc::clone(host), connection, client: None }
     }
 
     /// Requests the metadata of these topics from one broker.
@@ -32,10 +35,10 @@ impl Locator {
         let client = match self.client.take() {
             Some(client) => client,
             None => {
-                // The client may read the system's certificates.
-                let connection = self.connection.clone();
+                // Building the client blocks, because it may read the certificates of the operating system.
+                let (host, connection) = (Arc::clone(&self.host), self.connection.clone());
                 let built = task::spawn_blocking(move || {
-                    let (servers, settings) = source_settings(connection.iter())?;
+                    let (servers, settings) = source::settings(&host, &connection)?;
                     Client::new(&servers, settings)
                 });
                 built.await.map_err(|err| err.to_string())?.map_err(|err| explain(&err))?
@@ -50,14 +53,14 @@ impl Locator {
         self.client.as_ref().map(Client::dialer)
     }
 
-    /// The number of attempts after which each address has had one.
+    /// Returns the number of failed lookups after which each address of the source has been tried once.
     pub(super) fn address_count(&self) -> usize {
         self.client.as_ref().map_or(1, Client::address_count)
     }
 }
 
-impl<'a> Route<'a> {
-    /// The route of a partition, or why it has none.
+impl<'a> SourceRoute<'a> {
+    /// Returns the route of a partition, or the reason why it has none.
     pub(super) fn of(
         leaders: &'a LeaderMap,
         topic: &MirroredTopic,
@@ -73,11 +76,11 @@ impl<'a> Route<'a> {
             found.partitions.get(&index).ok_or("the source's topic lacks this partition")?;
         let address = leaders.address(leader.id);
         let address = address.ok_or("the partition has no leader at the source")?;
-        Ok(Route { address, leader_epoch: leader.epoch })
+        Ok(SourceRoute { address, leader_epoch: leader.epoch })
     }
 }
 
-/// An error code of the source for a topic or a partition, in words.
+/// Explains an error code that the source has returned for a topic or a partition.
 pub(super) fn refusal(code: ErrorCode) -> String {
     match code {
         ErrorCode::TopicAuthorizationFailed => {
@@ -134,12 +137,13 @@ mod tests {
                 source_topic_id: Uuid::from_u128(id),
                 started_at_ms: 0,
                 complete_at_ms: 0,
+                takeover_epoch: None,
                 state: MirrorState::Mirroring,
                 marks: BTreeMap::new(),
             };
-            Route::of(&leaders, &topic, index)
+            SourceRoute::of(&leaders, &topic, index)
         };
-        assert_eq!(route("orders", 7, 0), Ok(Route { address: "one:9092", leader_epoch: 4 }));
+        assert_eq!(route("orders", 7, 0), Ok(SourceRoute { address: "one:9092", leader_epoch: 4 }));
         for (name, id, index, why) in [
             ("orders", 8, 0, "another id"),
             ("orders", 7, 1, "no leader"),

@@ -11,6 +11,7 @@ use std::{
 
 use replication::partition::{AppendedBatch, Partition};
 
+/// The bytes that one mirror may have appended on this broker without its followers having them.
 const SIZE_MAX: usize = 64 << 20;
 
 /// An append counts as at least this many bytes, which limits the length of the queue.
@@ -19,22 +20,23 @@ const APPEND_SIZE_MIN: usize = 4 << 10;
 /// After this time an append no longer counts, so that one partition with a dead follower cannot stop all others.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The queue of one mirror's appends that are above the high watermarks of their partitions.
 #[derive(Default)]
-pub(super) struct Uncommitted {
-    /// The oldest is first.
-    appends: VecDeque<Append>,
+pub(super) struct UncommittedAppends {
+    /// The appends in the order in which they were made.
+    appends: VecDeque<UncommittedAppend>,
     size: usize,
 }
 
-struct Append {
+struct UncommittedAppend {
     partition: Arc<Partition>,
     appended: AppendedBatch,
     size: usize,
     deadline: Instant,
 }
 
-impl Uncommitted {
-    /// Also begins the flush that `flush.messages` requires, which holds back the high watermark.
+impl UncommittedAppends {
+    /// Adds an append. It also begins the flush that `flush.messages` requires, because the high watermark waits for that.
     pub(super) fn push(&mut self, partition: Arc<Partition>, appended: AppendedBatch, size: usize) {
         let (size, deadline) = (size.max(APPEND_SIZE_MIN), Instant::now() + COMMIT_TIMEOUT);
         if appended.flush {
@@ -45,12 +47,14 @@ impl Uncommitted {
             });
         }
         self.size += size;
-        self.appends.push_back(Append { partition, appended, size, deadline });
+        self.appends.push_back(UncommittedAppend { partition, appended, size, deadline });
     }
 
     /// Forgets the committed appends, and waits until the others are within the limit.
     pub(super) async fn wait_for_room(&mut self) {
-        while let Some(Append { partition, appended, size, deadline }) = self.appends.front() {
+        while let Some(UncommittedAppend { partition, appended, size, deadline }) =
+            self.appends.front()
+        {
             if Instant::now() < *deadline && !partition.is_committed(appended, true) {
                 if self.size <= SIZE_MAX {
                     return;
