@@ -21,10 +21,17 @@ own_calls! {
     pub struct CreateMirror { pub mirror: String, pub connection: BTreeMap<String, String> } -> CreatedMirror;
 
     /// Starts to copy topics. Here and in the calls below, `topics` and `exclude` are regular expressions for whole names.
-    pub struct StartMirror { pub mirror: String, pub topics: String, pub exclude: Option<String> } -> StartedTopics;
+    pub struct StartMirror {
+        pub mirror: String,
+        pub topics: String,
+        pub exclude: Option<String>,
+        /// Whether each matching topic that exists here becomes a copy. Otherwise a topic does so only if `topics` has its exact name.
+        #[serde(default)]
+        pub takes_over: bool,
+    } -> StartedTopics;
 
-    /// Changes nothing, and returns once a stop would neither lose nor repeat anything. It is apart from the stop, so that an operator who
-    /// interrupts the wait causes no failover later.
+    /// Changes nothing, and returns once a stop would neither lose nor repeat anything. The stop is a separate call, so that an operator
+    /// who interrupts the wait causes no failover later.
     pub struct DrainMirror { pub mirror: String, pub topics: String } -> ();
 
     /// Stops the copying, and describes these topics once they take writes, or when the time is up. The call can be repeated.
@@ -39,6 +46,10 @@ own_calls! {
     /// Returns the source's id for each of these topics that is being copied, by their ids. A cluster that is about to copy them sends the
     /// call, so it needs only DESCRIBE on the topics.
     pub struct DescribeMirrorOrigins { pub topic_ids: Vec<Uuid> } -> BTreeMap<Uuid, Uuid>;
+
+    /// Returns the time of the stop in ms for each of these topics that is a stopped copy, by the id of its source. That source sends the
+    /// call at a failback, so it needs only DESCRIBE on the topics.
+    pub struct DescribeMirrorStops { pub topic_ids: Vec<Uuid> } -> BTreeMap<Uuid, i64>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

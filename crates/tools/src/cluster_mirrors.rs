@@ -16,6 +16,7 @@ use client::{
     },
 };
 
+use self::config_file::MirrorConfigFile;
 use crate::{
     ConnectionOptions, JsonFlag, ToolConsole, ToolResult, one_action, refuse, required, usage,
 };
@@ -30,7 +31,7 @@ pub struct ClusterMirrorsOptions {
     /// Store or replace the mirror's connection to its source
     #[arg(long)]
     create: bool,
-    /// Copy the source's topics that match --topics, now and later. A topic that exists here is taken only by its exact name
+    /// Copy the source's topics that match --topics, now and later. A topic that exists here needs its exact name, or --take-over
     #[arg(long)]
     start: bool,
     /// Stop copying the topics that match --topics, and make them writable. The source is not needed
@@ -54,6 +55,9 @@ pub struct ClusterMirrorsOptions {
     /// With --start: the topics to leave out
     #[arg(long, value_name = "regex")]
     exclude: Option<String>,
+    /// With --start: also turn the matching topics that exist here into copies, as a failback needs. They then refuse producers
+    #[arg(long)]
+    take_over: bool,
     /// With --stop: first wait until the source is idle and everything is copied, for up to default.api.timeout.ms (60 s)
     #[arg(long)]
     drain: bool,
@@ -97,6 +101,7 @@ impl ClusterMirrorsOptions {
             ("mirror-config", self.mirror_config.is_some(), self.create, self.create),
             ("topics", self.topics.is_some(), names_topics, names_topics),
             ("exclude", self.exclude.is_some(), false, self.start),
+            ("take-over", self.take_over, false, self.start),
             ("drain", self.drain, false, self.stop),
         ] {
             if is_needed {
@@ -113,7 +118,7 @@ impl ClusterMirrorsOptions {
     }
 
     fn topics(&self) -> ToolResult<String> {
-        required(self.topics.as_deref(), "topics").map(alternatives)
+        required(self.topics.as_deref(), "topics").map(topic_pattern)
     }
 }
 
@@ -123,11 +128,19 @@ async fn create(
     console: &mut ToolConsole,
 ) -> ToolResult {
     let mirror = options.mirror()?;
-    let connection = config_file::read(required(options.mirror_config.as_ref(), "mirror-config")?)?;
+    let file = required(options.mirror_config.as_ref(), "mirror-config")?;
+    let MirrorConfigFile { connection, ignored_keys } = MirrorConfigFile::read(file)?;
     let call = CreateMirror { mirror: mirror.clone(), connection };
     let created = client.call_mirrors(&call).await?;
     let done = if created.was_replaced { "Replaced the connection of" } else { "Created" };
     console.line(&format!("{done} mirror {mirror}."))?;
+    if !ignored_keys.is_empty() {
+        let keys = ignored_keys.join(", ");
+        warn(
+            &[format!("These settings have no effect on a mirror, and were left out: {keys}")],
+            console,
+        )?;
+    }
     warn(&created.warnings, console)
 }
 
@@ -137,8 +150,13 @@ async fn start(
     console: &mut ToolConsole,
 ) -> ToolResult {
     let mirror = options.mirror()?;
-    let exclude = options.exclude.as_deref().map(alternatives);
-    let call = StartMirror { mirror: mirror.clone(), topics: options.topics()?, exclude };
+    let exclude = options.exclude.as_deref().map(topic_pattern);
+    let call = StartMirror {
+        mirror: mirror.clone(),
+        topics: options.topics()?,
+        exclude,
+        takes_over: options.take_over,
+    };
     let started = client.call_mirrors(&call).await?;
     console.line(&format!("Started mirror {mirror}."))?;
     for (topics, how) in [(&started.new, "from the start"), (&started.resumed, "from the end here")]
@@ -199,6 +217,11 @@ async fn describe(
 
 fn warn(warnings: &[String], console: &mut ToolConsole) -> ToolResult {
     warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
+}
+
+/// Returns the regular expression for `--topics` or `--exclude`, in which a topic's name means only that topic.
+fn topic_pattern(option: &str) -> String {
+    crate::topic_filter::with_exact_names(&alternatives(option))
 }
 
 /// Replaces the commas between alternatives by `|`, and drops the spaces around each alternative. A comma in a repetition such as `{1,3}`

@@ -12,14 +12,15 @@ pub struct PartitionProgress {
     pub leader_epoch: i32,
     pub start_offset: i64,
     pub high_watermark: i64,
+    /// The offset below which the copy lacks nothing. It stops at an open transaction, and also at records that the source has compacted
+    /// away, until the records that replace them are replicated here.
     pub last_stable_offset: i64,
     pub end_offset: i64,
     /// The high watermark in the source's last response. It is unknown while the source does not respond.
     pub source_high_watermark: Option<i64>,
     /// The source's leader epoch in which the last batch was last compared and found equal.
     pub compared_epoch: Option<i32>,
-    /// How often records were missing from what the source sent, because it had deleted or compacted them. It includes all gaps below
-    /// `end_offset`.
+    /// The number of times that the source had deleted records before they were copied. It includes all such gaps below `end_offset`.
     pub gap_count: u64,
     /// The copy goes on only when its log starts here, because the next gap has no room for the abort markers of its open transactions.
     pub awaited_start_offset: Option<i64>,

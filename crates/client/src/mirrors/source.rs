@@ -9,7 +9,7 @@ pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 pub const GROUPS_INCLUDE: &str = "groups.include";
 pub const GROUPS_EXCLUDE: &str = "groups.exclude";
 
-/// The keys that a connection may have. Any other could name a file or a server, or would have no effect.
+/// The keys that a broker accepts for a connection. Any other could name a file or a server, or would have no effect.
 pub const SOURCE_KEYS: [&str; 21] = [
     BOOTSTRAP_SERVERS,
     GROUPS_INCLUDE,
