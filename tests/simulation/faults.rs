@@ -69,6 +69,14 @@ pub(crate) static FAULTS: &[Fault] = &[
 /// Each seed with two clusters has it.
 pub(crate) static CUT_LINK: Fault = fault("cut-link", Any, always, links::cut_between_sites);
 
+/// A seed with two clusters draws some of these, whatever its other faults are.
+#[rustfmt::skip]
+pub(crate) static SOURCE_FAULTS: [Fault; 3] = [
+    fault("slow-link",        Any,   always,      links::slow_between_sites),
+    fault("mirror-quota",     Any,   always,      operator::throttle_mirror),
+    fault("copied-settings",  Any,   always,      operator::change_copied_settings),
+];
+
 const fn fault(
     name: &'static str,
     turn: Turn,

@@ -31,7 +31,7 @@ use crate::{
         job::{INPUT, Job, OUTPUT},
         offsets,
     },
-    faults::{self, CUT_LINK, Fault},
+    faults::{self, CUT_LINK, Fault, SOURCE_FAULTS},
     judge::{Exception, Judge, compare_clusters, has_only_late_markers},
     node::Site,
     setup::{Partition, Setup},
@@ -47,6 +47,9 @@ const CLOCK_JUMP_MAX: Duration = Duration::from_secs(30);
 /// This group moves to the destination long before the failover.
 const EARLY_GROUP: &str = "early";
 
+/// No fault changes this setting, and it has no effect on the topic that gets it.
+const MARKED_SETTING: &str = "min.compaction.lag.ms";
+
 struct Course {
     job: Arc<Job>,
     kinds: Vec<&'static Fault>,
@@ -55,6 +58,8 @@ struct Course {
     recovery_point: Duration,
     /// A mirror has stopped without a drain, so the job may have repeated work.
     had_disaster: bool,
+    /// The last value of [`MARKED_SETTING`] that all brokers of a source have known.
+    marked_value: usize,
     counts: Vec<(String, usize)>,
 }
 
@@ -82,6 +87,7 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
         course.copy(&mut source, &mut destination);
         expect_early_group(&mut destination, 1);
         course.fail_over(&mut source, &mut destination, ending, index + 1 < endings.len());
+        course.expect_marked_setting(&mut destination);
         destination.clients.operator.audit_partitions(&mut destination.world);
         course.audit_job(&mut destination);
         mem::swap(&mut source, &mut destination);
@@ -94,7 +100,11 @@ impl Course {
         let allowed =
             Vec::from_iter(allowed.iter().copied().filter(|it| !LEFT_OUT.contains(&it.name)));
         let mut kinds = faults::draw_kinds(&allowed, setup);
-        kinds.extend([&CUT_LINK].repeat(1 + kinds.len() / 4));
+        let weight = 1 + kinds.len() / 4;
+        kinds.extend([&CUT_LINK].repeat(weight));
+        for fault in SOURCE_FAULTS.iter().filter(|_| random::chance(60)) {
+            kinds.extend([fault].repeat(weight.div_ceil(2)));
+        }
         let has_jumps = kinds.iter().any(|it| it.name == "clock-jump");
         let clock_error = if has_jumps { CLOCK_JUMP_MAX } else { Duration::ZERO };
         Self {
@@ -103,6 +113,7 @@ impl Course {
             clock_error,
             recovery_point: Duration::ZERO,
             had_disaster: false,
+            marked_value: 0,
             counts: Vec::new(),
         }
     }
@@ -131,6 +142,7 @@ impl Course {
         );
 
         info!("AUDIT of the copy");
+        self.mark_setting(source);
         let promises =
             Vec::from_iter(Partition::all().into_iter().map(|it| (it, world.judge.promises(it))));
         self.expect_recovery_point(clients, world, now());
@@ -220,6 +232,10 @@ impl Course {
         source.clients.applications.stop();
         destination.applications.stop();
         let drain = DrainMirror { mirror: MIRROR.to_owned(), topics: ".*".to_owned() };
+        // The change waits for the source's brokers, so most drains go without it, and begin in the middle of the faults.
+        if ending == Ending::Drain && random::chance(40) {
+            self.mark_setting(source);
+        }
         match ending {
             Ending::Drain => destination.call(&mut source.world, &drain),
             _ => source.world.destroy(),
@@ -251,6 +267,21 @@ impl Course {
         info!(?ends, ?recovery_point, "the mirror has stopped");
         world.judge.fail_over(&ends, recovery_point);
         ends
+    }
+
+    /// Changes a setting at the source, which the next recovery point or drain must carry.
+    fn mark_setting(&mut self, Side { world, clients }: &mut Side) {
+        self.marked_value += 1;
+        let value = self.marked_value;
+        clients.operator.expect(world, now() + COMMAND_MAX, async |client| {
+            let set = client.set_config(INPUT, MARKED_SETTING, value).await;
+            set.ok_or(format!("{INPUT} keeps its settings"))
+        });
+        expect_setting(world, clients, value, COMMAND_MAX);
+    }
+
+    fn expect_marked_setting(&self, Side { world, clients }: &mut Side) {
+        expect_setting(world, clients, self.marked_value, RECOVERY_MAX);
     }
 
     /// Each input that the cluster has must get its output.
@@ -308,6 +339,18 @@ impl Course {
         let since_start_ms =
             described.recovery_point_ms.and_then(|it| u64::try_from(it - start_ms - 1).ok());
         Duration::from_millis(since_start_ms.unwrap_or(0)).saturating_sub(self.clock_error)
+    }
+}
+
+/// Returns when each broker has this value of [`MARKED_SETTING`].
+fn expect_setting(world: &mut World, clients: &mut Clients, value: usize, timeout: Duration) {
+    let deadline = now() + timeout;
+    for &broker in world.setup.roles.brokers {
+        clients.operator.expect(world, deadline, async |client| {
+            let found = client.config(broker, INPUT, MARKED_SETTING).await;
+            (found == Some(value))
+                .ok_or(format!("node {broker} has {MARKED_SETTING}={found:?}, and not {value}"))
+        });
     }
 }
 

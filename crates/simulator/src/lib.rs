@@ -112,6 +112,14 @@ pub fn set_link(from: Ipv4Addr, to: Ipv4Addr, link: Link) {
     kernel::with(|it| it.tcp.links.insert((from, to), link));
 }
 
+/// Limits the bytes per second that all connections together carry from one host to another. `None` ends the limit.
+pub fn set_bandwidth(from: Ipv4Addr, to: Ipv4Addr, bytes_per_second: Option<u32>) {
+    kernel::with(|it| match bytes_per_second {
+        Some(rate) => it.tcp.bottlenecks.insert((from, to), (rate.max(1), Duration::ZERO)),
+        None => it.tcp.bottlenecks.remove(&(from, to)),
+    });
+}
+
 /// Makes the packets from one host to another pass a firewall, which silently drops a connection that has been idle for `idle_max`.
 pub fn set_firewall(from: Ipv4Addr, to: Ipv4Addr, idle_max: Duration) {
     kernel::with(|it| it.tcp.firewalls.insert((from, to), idle_max));

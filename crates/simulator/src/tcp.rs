@@ -28,6 +28,9 @@ const DOUBLINGS_MAX: u32 = 5;
 /// A closed socket gives up after so many retransmissions.
 const ORPHAN_RETRIES: u32 = 8;
 
+/// The most bytes that pass a link of limited bandwidth at a time. Its connections take turns in such pieces.
+const PIECE_SIZE: usize = 4 << 10;
+
 const FIRST_EPHEMERAL_PORT: u16 = 32768;
 
 /// One direction between two hosts.
@@ -51,6 +54,8 @@ impl Default for Link {
 pub(crate) struct Tcp {
     pub(crate) sockets: Vec<Socket>,
     pub(crate) links: BTreeMap<(Ipv4Addr, Ipv4Addr), Link>,
+    /// The bytes per second of each link that has a limit, and the time until which it is busy.
+    pub(crate) bottlenecks: BTreeMap<(Ipv4Addr, Ipv4Addr), (u32, Duration)>,
     /// The time for which a firewall remembers an idle connection, for each pair of hosts.
     pub(crate) firewalls: BTreeMap<(Ipv4Addr, Ipv4Addr), Duration>,
     /// How many connections each host has begun to each other one.
@@ -315,20 +320,31 @@ impl Tcp {
 
     /// Delivers the socket's packets that are due.
     pub(crate) fn deliver(&mut self, id: SocketId, scheduler: &mut Scheduler) {
-        let link = self.link(id);
+        let (link, hosts) = (self.link(id), self.hosts(id));
         loop {
             let socket = &mut self.sockets[id];
             if socket.state == State::Closed && ORPHAN_RETRIES < socket.retransmissions {
                 socket.sending.clear();
                 socket.retransmissions = 0;
             }
-            let Some((mut due, packet)) = socket.sending.pop_front() else {
+            let Some((mut due, mut packet)) = socket.sending.pop_front() else {
                 socket.has_timer = false;
                 return;
             };
             if link == Link::Cut {
                 due = now() + RETRANSMISSION * (1 << socket.retransmissions.min(DOUBLINGS_MAX));
                 socket.retransmissions += 1;
+            }
+            if let (Packet::Data(bytes), Some((rate, busy_until))) =
+                (&mut packet, self.bottlenecks.get_mut(&hosts))
+            {
+                due = due.max(*busy_until);
+                if due <= now() {
+                    if PIECE_SIZE < bytes.len() {
+                        socket.sending.push_front((due, Packet::Data(bytes.split_off(PIECE_SIZE))));
+                    }
+                    *busy_until = now() + Duration::from_secs(bytes.len() as u64) / *rate;
+                }
             }
             if now() < due {
                 socket.sending.push_front((due, packet));

@@ -103,6 +103,13 @@ impl Client {
         self.configure((TOPIC_RESOURCE, topic), key, &value.to_string()).await
     }
 
+    /// The value that one broker has for a topic's setting.
+    pub(crate) async fn config(&mut self, broker: i32, topic: &str, key: &str) -> Option<usize> {
+        let request = client::describe_configs_request(TOPIC_RESOURCE, &[topic], Some(&[key]));
+        let response = self.call(broker, 4, &request).await?;
+        response.results.first()?.configs.first()?.value.as_ref()?.parse().ok()
+    }
+
     pub(crate) async fn share_from_the_start(&mut self, group: &'static str) -> Option<()> {
         self.configure((GROUP_RESOURCE, group), "share.auto.offset.reset", "earliest").await
     }

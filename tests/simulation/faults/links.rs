@@ -36,6 +36,19 @@ pub(super) fn cut_between_sites(world: &mut World) {
     world.repair_after(time, move |_| link_sites(site, &ids, &theirs, Link::Delay(SITE_DELAY)));
 }
 
+/// Some nodes send only a few kilobytes per second to the other cluster, so that a response can outlast the mirror's timeout.
+pub(super) fn slow_between_sites(world: &mut World) {
+    let (site, ids, time) = (world.site, some_nodes(world), length() * 2);
+    let rate = random::one_of(&[2_000, 10_000, 100_000]);
+    info!("the nodes {ids:?} send {rate} bytes/s to {:?} for {time:?}", site.other());
+    for (from, to) in links(&ids, &world.setup.roles.ids()) {
+        let (from, to) = (site.host(from), site.other().host(to));
+        simulator::set_bandwidth(from, to, Some(rate));
+        world.repair_after(time, move |_| simulator::set_bandwidth(from, to, None));
+    }
+    world.rush();
+}
+
 /// Sets the links from some nodes of `site` to some of the other site.
 pub(crate) fn link_sites(site: Site, ours: &[i32], theirs: &[i32], link: Link) {
     for (from, to) in links(ours, theirs) {

@@ -7,6 +7,7 @@ use simulator::{FIRST_HOST, Process, random};
 use tokio::time::sleep;
 use tracing::info;
 
+use super::length;
 use crate::{
     audit::Auditor,
     clients::{self, Client, admin::Election, consumer},
@@ -81,6 +82,43 @@ pub(super) fn change_setting(world: &mut World) {
     }
     info!("{topic} gets {key}={value}");
     command(world, async move |client| _ = client.set_config(topic, key, value).await);
+}
+
+/// Changes settings that a mirror copies, in quick succession. None of the values lets a record expire.
+pub(super) fn change_copied_settings(world: &mut World) {
+    const DAY_MS: usize = 86_400_000;
+    command(world, async |client| {
+        for _ in 0..random::within(1..8) {
+            let (topic, _) = random::one_of(&TOPICS);
+            let (key, value) = random::one_of(&[
+                ("retention.ms", DAY_MS * random::within(7..30)),
+                ("retention.bytes", random::within(1 << 30..1 << 31)),
+                ("max.message.bytes", random::within(1 << 20..1 << 21)),
+                ("segment.ms", random::within(2000..10_000)),
+            ]);
+            info!("{topic} gets {key}={value}");
+            client.set_config(topic, key, value).await;
+            sleep(random::millis(1..1000)).await;
+        }
+    });
+}
+
+/// Gives the other cluster's mirror a quota that a rush exceeds. The operator raises it again as soon as the cluster allows that.
+pub(super) fn throttle_mirror(world: &mut World) {
+    let (rate, time) = (random::one_of(&[5e3, 2e4, 1e5]), length());
+    info!("the mirror gets a quota of {rate} bytes/s for {time:?}");
+    let mut client = Client::new(world.site, &world.setup, &world.judge, TIMEOUT);
+    Process::spawn(FIRST_HOST, move || {
+        clients::runtime().block_on(async {
+            client.set_quota("sordini-mirror", "consumer_byte_rate", rate).await;
+            sleep(time).await;
+            while client.set_quota("sordini-mirror", "consumer_byte_rate", 1e9).await.is_none() {
+                sleep(TIMEOUT).await;
+            }
+        });
+    });
+    world.repair_after(time, |_| ());
+    world.rush();
 }
 
 pub(super) fn delete_records(world: &mut World) {

@@ -137,5 +137,5 @@ pub(super) fn describe() -> DescribeMirror {
 /// It gives the exact names, so that a failback takes the topics over.
 fn start() -> StartMirror {
     let topics = TOPICS.map(|(name, _)| name).join("|");
-    StartMirror { mirror: MIRROR.to_owned(), topics, exclude: None }
+    serde_json::from_value(serde_json::json!({ "mirror": MIRROR, "topics": topics })).unwrap()
 }
