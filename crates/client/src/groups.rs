@@ -149,6 +149,8 @@ impl Client {
     }
 
     /// Lists the groups of all brokers that have these states and types. An empty filter matches all.
+    ///
+    /// Fails if there are `states` and a broker is too old to know the states of its groups.
     pub async fn list_groups(
         &mut self,
         states: &[String],
@@ -157,13 +159,7 @@ impl Client {
         let mut groups = Vec::new();
         for broker in self.brokers().await?.into_keys() {
             let version = self.peer(broker).await?.version::<ListGroupsRequest>(5)?;
-            // A filter that the broker does not support is left out, so its groups arrive unfiltered.
-            let filter = |since: i16, texts: &[String]| {
-                texts.iter().filter(|_| since <= version).map(|it| it.clone().into()).collect()
-            };
-            let request = ListGroupsRequest::default()
-                .with_states_filter(filter(4, states))
-                .with_types_filter(filter(5, types));
+            let Some(request) = list_groups_request(version, states, types)? else { continue };
             let route = RequestRoute::Broker(broker);
             let response = self.routed(route, 5, &request, |it| it.error_code).await?;
             refused(response.error_code, None)?;
@@ -255,6 +251,30 @@ impl Client {
         let response = self.in_group(id, OFFSETS_BY_NAME, &request, first_code).await?;
         Ok(refused(first_code(&response), None)?)
     }
+}
+
+/// Builds the request for a broker with this version. Returns `None` if the broker cannot have a group of these `types`.
+fn list_groups_request(
+    version: i16,
+    states: &[String],
+    mut types: &[String],
+) -> Result<Option<ListGroupsRequest>, BrokerError> {
+    const WITH_STATES: i16 = 4;
+    const WITH_TYPES: i16 = 5;
+    if version < WITH_TYPES && !types.is_empty() {
+        // Such a broker has only classic groups.
+        if !types.iter().any(|it| it.eq_ignore_ascii_case("classic")) {
+            return Ok(None);
+        }
+        types = &[];
+    }
+    if version < WITH_STATES && !states.is_empty() {
+        let message = "A broker is too old to list groups by their state.";
+        return Err(BrokerError::new(ErrorCode::UnsupportedVersion, message));
+    }
+    let filter = |texts: &[String]| texts.iter().map(|it| it.clone().into()).collect();
+    let request = ListGroupsRequest::default().with_states_filter(filter(states));
+    Ok(Some(request.with_types_filter(filter(types))))
 }
 
 /// Builds a request for all offsets of these groups. Before [`OFFSET_FETCH_BATCHED`], it has room for only one group.
@@ -373,6 +393,17 @@ pub(crate) fn decode_embedded<M: Decodable>(mut bytes: Bytes) -> Option<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `share-groups --delete --all-groups` would otherwise delete the consumer groups of Apache Kafka 3.7.
+    #[test]
+    fn a_filter_that_a_broker_lacks_selects_no_other_groups() {
+        let [share, classic, empty] = ["share", "Classic", "Empty"].map(|it| [it.to_owned()]);
+        assert_eq!(list_groups_request(4, &[], &share), Ok(None));
+        assert_eq!(list_groups_request(4, &[], &classic), Ok(Some(ListGroupsRequest::default())));
+        assert!(list_groups_request(3, &empty, &[]).is_err());
+        let request = list_groups_request(5, &empty, &share).unwrap().unwrap();
+        assert_eq!((request.states_filter.len(), request.types_filter.len()), (1, 1));
+    }
 
     /// Any member of a group can write the bytes of an assignment.
     #[test]
