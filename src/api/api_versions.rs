@@ -16,7 +16,7 @@
 
 use bytes::Bytes;
 use config::features;
-use host::request::{Context, NodeClient};
+use host::request::{Context, ListenerRole, NodeClient};
 use kafka_protocol::{
     messages::{
         ApiVersionsRequest, ApiVersionsResponse,
@@ -33,6 +33,7 @@ use protocol::{
     extensions::tag,
     program,
 };
+use tracing::info;
 
 use crate::broker::Broker;
 
@@ -77,6 +78,9 @@ pub(crate) fn handle(
     if ctx.version < CLIENT_SOFTWARE {
         return response;
     }
+    if ctx.role == ListenerRole::Controller {
+        log_wrong_port(broker, ctx, &req.client_software_name);
+    }
     if *req.client_software_name == *program::NAME {
         response.api_keys.extend(OWN_CALLS.iter().map(|key| row(*key, versions::OF_OWN_CALLS)));
         program::tell(&mut response, broker.link().own().map(|own| own.decisions().part()));
@@ -118,6 +122,25 @@ pub(crate) fn handle(
                 })
                 .collect(),
         )
+}
+
+/// Logs a client that cannot use a controller. Such a client misses Metadata in the response and sends no other request, so no refusal
+/// would show its mistake.
+fn log_wrong_port(broker: &Broker, ctx: &Context, software: &str) {
+    const MISTAKE: &str = "a client has reached the controller's port by mistake: check its bootstrap servers, the published ports \
+                           and advertised.listeners";
+    let client_id = ctx.client_id.as_deref().unwrap_or_default();
+    let needs_broker = match software {
+        program::NAME => false,
+        // Kafka's nodes and admin clients have this name too, so only the default ids of producers and consumers give them away.
+        "apache-kafka-java" => {
+            ["producer-", "consumer-", "console-"].iter().any(|it| client_id.starts_with(it))
+        }
+        _ => true,
+    };
+    if needs_broker && broker.should_log(ctx.peer, MISTAKE) {
+        info!(peer = %ctx.peer, client_id, software, "{MISTAKE}");
+    }
 }
 
 /// Checks that this is the broker that the client means, if it names one.

@@ -6,8 +6,10 @@ use std::{
     process::Command,
 };
 
+use kafka_protocol::messages::ApiVersionsRequest;
+
 use crate::common::{
-    TestBroker,
+    Client, TestBroker,
     http::{CONSOLE, Http},
     nodes::Nodes,
     wait::until,
@@ -45,6 +47,21 @@ fn both_sides_name_a_wrong_port_and_the_log_names_the_proxy_protocol() {
     nodes.until_told(&[1], "has reached the controller's port by mistake");
     send(broker, b"PROXY TCP4 192.0.2.1 192.0.2.2 1 9092\r\n");
     nodes.until_told(&[1], "it looks like the PROXY protocol");
+}
+
+/// librdkafka misses Metadata among the controller's APIs, and sends nothing more.
+#[test]
+fn the_log_names_a_client_that_only_reads_the_versions_of_a_controller() {
+    let mut nodes = Nodes::new();
+    for id in 1..=3 {
+        nodes.start(id);
+    }
+    nodes.client(1);
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name("librdkafka".into())
+        .with_client_software_version("2.0.2".into());
+    assert_eq!(Client::connect(nodes.addresses(1)[1]).call(3, &request).error_code, 0);
+    nodes.until_told(&[1], "has reached the controller's port by mistake");
 }
 
 #[test]
