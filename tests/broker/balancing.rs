@@ -2,11 +2,7 @@
 
 use std::{
     fs,
-    io::Write,
     net::SocketAddr,
-    os::fd::FromRawFd,
-    process::{Command, Stdio},
-    ptr::null_mut,
     sync::mpsc::{self, Sender, TryRecvError},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -108,7 +104,7 @@ fn a_new_broker_gets_its_share_as_planned_and_the_console_shows_it() {
     let json = ok(nodes, 2, "balance --plan --json");
     assert!(json.starts_with(r#"{"version":1,"partitions":[{"topic":"#), "{json}");
     until_shown(&console, "/nodes/balance", "No move is in progress or planned.");
-    let preview = console.call("POST", "/change/balance", "").text();
+    let preview = console.submit("/change/balance", "").text();
     assert!(preview.contains("The balancer makes") && preview.contains("0 → "), "{preview}");
     assert_eq!(held(nodes, 1, BROKER), 0);
 
@@ -307,15 +303,8 @@ fn unregistering_a_running_broker_asks_a_person_and_warns_a_script() {
     let line = format!("cluster unregister --id 4 --bootstrap-server {}", nodes.addresses(1)[0]);
     let words = Vec::from_iter(line.split(' '));
 
-    let (mut keyboard, terminal) = open_terminal();
-    keyboard.write_all(b"n\n").unwrap();
-    let declined = Command::new(env!("CARGO_BIN_EXE_sordini"))
-        .args(&words)
-        .stdin(terminal.try_clone().unwrap())
-        .stdout(Stdio::null())
-        .stderr(terminal)
-        .status();
-    assert_eq!(declined.unwrap().code(), Some(1));
+    let (shown, code) = crate::tools::terminal::run(&line, "n\n");
+    assert!(code == 1 && shown.contains("Unregister it anyway?"), "{shown}");
 
     let (output, warning, code) = run(&words, "");
     assert!(warning.starts_with("Broker 4 is running."), "{warning}");
@@ -446,19 +435,6 @@ fn a_nearly_full_disk_is_relieved_by_the_brokers_other_one() {
     first.fill_until(first.total_bytes() * 15 / 100);
     set(&nodes, "sordini.balancer.mode=heal");
     nodes.until("the replica has moved", 1, |_| nodes.is_in_second(1, "t-0"));
-}
-
-/// A pseudoterminal: the side that types, and the program's.
-fn open_terminal() -> (fs::File, fs::File) {
-    let (mut master, mut slave) = (0, 0);
-    // SAFETY: the last three arguments may be null. After a success both descriptors are open, and have no other owner.
-    unsafe {
-        assert_eq!(
-            nix::libc::openpty(&mut master, &mut slave, null_mut(), null_mut(), null_mut()),
-            0
-        );
-        (fs::File::from_raw_fd(master), fs::File::from_raw_fd(slave))
-    }
 }
 
 fn bootstrap(nodes: &Nodes) -> Bootstrap {

@@ -180,8 +180,9 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     // The application is stopped, and is to begin anew.
     let reset =
         "--reset-offsets --all-input-topics --to-earliest --delete-all-internal-topics --execute";
-    let refused = tool(&broker, reset);
-    assert!(refused.contains("the current state is Stable"), "{refused}");
+    let line = format!("streams-groups --group words -b {} {reset}", broker.address);
+    let (refused, _, code) = crate::tools::run(&Vec::from_iter(line.split(' ')), "");
+    assert!(code == 1 && refused.contains("the current state is Stable"), "{refused}");
     let leave = member.with_member_epoch(-1);
     assert_eq!(heartbeat(&mut client, &leave).error_code, 0);
     let row = ["words", "lines", "0", "0"];

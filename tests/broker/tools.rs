@@ -19,11 +19,15 @@
 
 mod coordinators;
 mod environment;
+mod everyday;
 mod input;
 mod json;
+mod mistakes;
 mod names;
 mod perf;
+mod records;
 mod spellings;
+pub(crate) mod terminal;
 pub(crate) mod transactions;
 
 use std::{
@@ -190,8 +194,9 @@ fn a_partition_without_a_leader_does_not_hold_up_the_others() {
     let file = first.dir.path().join("delete.json");
     let json = r#"{"partitions":[{"topic":"t","partition":0,"offset":0}]}"#;
     std::fs::write(&file, json).expect("a file written");
-    let deleted = tool(&format!("delete-records --offset-json-file {}", file.display()), "");
-    assert!(deleted.contains("LeaderNotAvailable"), "{deleted}");
+    let line = format!("delete-records --offset-json-file {} -b {}", file.display(), first.address);
+    let (deleted, _, code) = run(&line.split(' ').collect::<Vec<_>>(), "");
+    assert!(code == 1 && deleted.contains("LeaderNotAvailable"), "{deleted}");
 }
 
 /// Broker 3 is registered, and takes nothing over.
@@ -477,7 +482,7 @@ fn a_group_of_any_name_can_be_exported_and_reset_from_the_file() {
     let reset = |groups: &[&str], more: &[&str]| {
         let words = ["groups", "--reset-offsets", "--bootstrap-server", &address];
         let (out, err, code) = run(&[&words[..], groups, more].concat(), "");
-        assert_eq!((err.as_str(), code), ("", 0), "{out}");
+        assert_eq!(code, 0, "{out}{err}");
         out
     };
     let both = ["--group", GROUP, "--group", "b"];

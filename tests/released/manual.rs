@@ -254,8 +254,9 @@ fn assert_described(
 }
 
 fn subcommands(help: &str) -> BTreeSet<&str> {
-    let list = help.split_once("Commands:\n").and_then(|(_, rest)| rest.split("\n\n").next());
-    let mut names = captures(regex!(r"(?m)^  ([a-z][\w-]*)"), list.unwrap_or_default());
+    // The lists of commands come first, under one heading or several.
+    let lists = regex!(r"(?m)^(Arguments|Options):$").split(help).next();
+    let mut names = captures(regex!(r"(?m)^  ([a-z][\w-]*)"), lists.unwrap_or_default());
     names.remove("help");
     names
 }

@@ -1,5 +1,6 @@
 //! The command line: the command to run, its configuration, and the exit code.
 
+mod help;
 mod placement;
 mod spelling;
 
@@ -131,7 +132,7 @@ fn parse(version: &'static str) -> Result<CommandLine, clap::Error> {
 
 /// Parses any command line. `words` begins with the program's name.
 fn parse_any(words: Vec<OsString>, version: &'static str) -> Result<CommandLine, clap::Error> {
-    let mut program = CommandLine::command().version(version);
+    let mut program = help::with_tasks_and_examples(CommandLine::command().version(version));
     let words = placement::place_options(&program, words);
     let line = spelling::respell(&program, words);
     let first = line.words.get(1).and_then(|it| it.to_str());

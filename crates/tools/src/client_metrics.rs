@@ -36,7 +36,7 @@ pub struct ClientMetricsOptions {
     #[arg(long)]
     generate_name: bool,
     /// How often clients push, in milliseconds; empty resets it to 300000
-    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    #[arg(long, value_name = "ms", allow_negative_numbers = true, value_parser = parse_interval)]
     interval: Option<String>,
     /// The clients, such as client_id=shop-.*; empty selects all
     #[arg(long = "match", value_name = "selector=regex,...")]
@@ -118,6 +118,10 @@ impl ClientMetricsOptions {
         let joined = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
         [self.interval.clone(), joined(&self.selectors), joined(&self.metrics)]
     }
+}
+
+fn parse_interval(text: &str) -> Result<String, String> {
+    crate::units::setting_value("interval.ms", text)
 }
 
 async fn describe(

@@ -4,6 +4,7 @@
 
 mod names;
 mod quotas;
+mod retention;
 mod scram;
 mod values;
 
@@ -22,7 +23,7 @@ use serde_json::{Value, json};
 use self::names::EntityNames;
 use crate::{
     BrokerOrControllerOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined, one_action,
-    refuse, words,
+    refuse, units, words,
 };
 
 /// The source of a broker's value that was set for all brokers.
@@ -47,7 +48,7 @@ pub struct ConfigsOptions {
     /// Also show defaults
     #[arg(long)]
     all: bool,
-    /// Keys to set. A value with commas needs brackets around it
+    /// Keys to set. A duration or a size may have a unit, as in 7d or 10GiB. A value with commas needs brackets around it
     #[arg(long, value_name = "k=v,k=[v,v],...")]
     add_config: Option<String>,
     /// A file with keys to set
@@ -92,14 +93,19 @@ pub struct ConfigsOptions {
     /// Short for --entity-type ips --entity-default
     #[arg(long)]
     ip_defaults: bool,
-    /// Set configurations the broker does not know: it takes them as they are
-    #[arg(long, hide = true)]
+    /// At a terminal, shorten a retention without a question
+    #[arg(long)]
     force: bool,
     #[command(flatten)]
     json: JsonFlag,
 }
 
 impl ConfigsOptions {
+    /// Whether the command sets a value, and so may create an entity with a mistyped name.
+    fn adds(&self) -> bool {
+        self.add_config.is_some() || self.add_config_file.is_some()
+    }
+
     /// Counts the named entities that are neither users nor clients nor addresses.
     fn count_without_quotas(&self) -> usize {
         let short =
@@ -214,7 +220,11 @@ pub(super) async fn run(options: ConfigsOptions, console: &mut ToolConsole) -> T
         }
         ConfigsTarget::Configs(entity) if options.alter => {
             let changes = changes(&options, &entity)?;
-            alter(&entity, changes, &mut connect.await?, console).await
+            let client = &mut connect.await?;
+            if console.is_interactive() && !options.force {
+                retention::confirm(&entity, &changes, client, console).await?;
+            }
+            alter(&entity, changes, client, console).await
         }
         ConfigsTarget::Configs(entity) => {
             describe(&entity, options.all, &mut connect.await?, console).await
@@ -269,6 +279,9 @@ fn check(entity: &ConfigEntity, options: &ConfigsOptions) -> ToolResult {
         None if entity.kind == ConfigResourceType::Logger => {
             refuse(format!("An entity name must be specified with --describe of {plural}"))
         }
+        Some(name) if entity.kind == ConfigResourceType::Group && options.adds() => {
+            security::names::check_exact("group", name).map_err(ToolError::Refused)
+        }
         Some(name) if entity.kind == ConfigResourceType::Topic => match topic_name::check(name) {
             Ok(()) => Ok(()),
             Err(why) => refuse(format!("Topic name is invalid: {why}")),
@@ -288,7 +301,10 @@ fn check(entity: &ConfigEntity, options: &ConfigsOptions) -> ToolResult {
 
 /// Returns the keys and values that `--alter` is to set.
 fn added(options: &ConfigsOptions) -> ToolResult<Vec<(String, String)>> {
-    match (&options.add_config, &options.add_config_file) {
+    let pairs: ToolResult<Vec<(String, String)>> = match (
+        &options.add_config,
+        &options.add_config_file,
+    ) {
         (None, None) if options.delete_config.is_none() => refuse(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
         ),
@@ -297,11 +313,13 @@ fn added(options: &ConfigsOptions) -> ToolResult<Vec<(String, String)>> {
         }
         (None, None) => Ok(Vec::new()),
         (Some(text), None) => values::parse(text).map_err(ToolError::Refused),
-        (None, Some(file)) => Ok(literal_properties(file)?
-            .into_iter()
-            .map(|(key, value)| (key, value.trim().to_owned()))
-            .collect()),
-    }
+        (None, Some(file)) => Ok(literal_properties(file)?),
+    };
+    let without_unit = |(key, value): (String, String)| -> ToolResult<_> {
+        let value = units::setting_value(&key, value.trim()).map_err(ToolError::Refused)?;
+        Ok((key, value))
+    };
+    pairs?.into_iter().map(without_unit).collect()
 }
 
 /// Returns the keys that `--alter` resets to their defaults.
@@ -493,7 +511,7 @@ pub(super) async fn configs(
     kind: ConfigResourceType,
     name: &str,
     client: &mut Client,
-) -> ToolResult<Vec<DescribeConfigsResourceResult>> {
+) -> Result<Vec<DescribeConfigsResourceResult>, client::Error> {
     let request =
         describe_configs_request(kind.resource(), &[name], None).with_include_synonyms(true);
     let response = match broker_of(kind, name) {

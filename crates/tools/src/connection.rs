@@ -2,6 +2,7 @@
 //!
 //! A tool never guesses its cluster, unless it calls [`ConnectionOptions::guessing`]. [`target`] has the rules of the choice.
 
+mod named;
 pub(crate) mod target;
 
 use std::{
@@ -16,7 +17,9 @@ use client::{Client, ClientSettings, registry::RegistryClient};
 use self::target::{
     CONFIG_VARIABLE, ClusterVariables, SERVERS_VARIABLE, TargetCluster, TargetOrigin,
 };
-use crate::{ToolConsole, ToolError, ToolResult, not_together, tuning::Properties, usage};
+use crate::{
+    ToolConsole, ToolError, ToolResult, not_together, tuning::Properties, units, usage, words,
+};
 
 const REGISTRY_URL: &str = "schema.registry.url";
 const REGISTRY_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
@@ -27,6 +30,9 @@ pub(crate) struct ConnectionOptions {
     /// The brokers to connect to first; by default those in KAFKA_BOOTSTRAP_SERVERS
     #[arg(short, long, value_name = "host:port,...")]
     bootstrap_server: Option<String>,
+    /// The cluster whose brokers and client properties are in ~/.config/sordini/clusters/NAME.properties
+    #[arg(long = "cluster", alias = "cluster-name", value_name = "name")]
+    cluster_name: Option<String>,
     /// Client properties: TLS, SASL, client.id, timeouts. For the brokers in KAFKA_BOOTSTRAP_SERVERS, the default is the file that
     /// SORDINI_COMMAND_CONFIG names
     #[arg(short, long, value_name = "file")]
@@ -51,7 +57,18 @@ pub(crate) struct BrokerOrControllerOptions {
 
 impl ConnectionOptions {
     pub(crate) fn new(servers: Option<String>, config: Option<PathBuf>, wait: bool) -> Self {
-        Self { bootstrap_server: servers, command_config: config, wait, only_reads: false }
+        Self {
+            bootstrap_server: servers,
+            cluster_name: None,
+            command_config: config,
+            wait,
+            only_reads: false,
+        }
+    }
+
+    /// Returns the options with this value of `--cluster`.
+    pub(crate) fn named(self, cluster_name: Option<String>) -> Self {
+        Self { cluster_name, ..self }
     }
 
     /// Returns the options for a command that changes nothing. Such a command tries `localhost:9092` if no cluster is named.
@@ -64,8 +81,9 @@ impl ConnectionOptions {
         Self { only_reads, ..self.clone() }
     }
 
-    /// Returns the options with `servers` in place of a missing `--bootstrap-server`.
+    /// Returns the options with `servers` as the brokers, unless an option names a cluster.
     pub(crate) fn or_servers(&self, servers: Option<String>) -> Self {
+        let servers = servers.filter(|_| self.cluster_name.is_none());
         Self { bootstrap_server: self.bootstrap_server.clone().or(servers), ..self.clone() }
     }
 
@@ -133,7 +151,7 @@ impl ConnectionOptions {
         Ok(settings)
     }
 
-    /// Returns the client properties in the order in which they apply: those of the file of [`CONFIG_VARIABLE`], and then
+    /// Returns the client properties in the order in which they apply: those of the cluster's file, and then
     /// [`Self::given_properties`].
     pub(crate) fn properties(
         &self,
@@ -143,10 +161,12 @@ impl ConnectionOptions {
         self.after_defaults(self.given_properties(file, pairs)?)
     }
 
-    /// Puts the properties of the file of [`CONFIG_VARIABLE`] before `given`, if that file applies.
+    /// Puts the properties of the file of `--cluster` or of [`CONFIG_VARIABLE`] before `given`, if such a file applies.
     pub(crate) fn after_defaults(&self, given: Properties) -> ToolResult<Properties> {
         let defaults = default_properties(&self.target()?)?.into_iter();
-        let defaults = defaults.filter(|(key, _)| !key.starts_with(target::REDIRECT_PREFIX));
+        let defaults = defaults.filter(|(key, _)| {
+            key != named::SERVERS_KEY && !key.starts_with(target::REDIRECT_PREFIX)
+        });
         Ok(defaults.chain(given).collect())
     }
 
@@ -164,7 +184,7 @@ impl ConnectionOptions {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             properties.push((key.to_owned(), value.to_owned()));
         }
-        Ok(properties)
+        Ok(without_units(properties))
     }
 
     /// Returns the schema registry, if `--registry` is given. `urls` is that option's value, which may be empty.
@@ -173,10 +193,11 @@ impl ConnectionOptions {
         urls: Option<&str>,
         properties: &[(String, String)],
     ) -> ToolResult<Option<RegistryClient>> {
-        let urls = urls.map(|urls| registry_urls(Some(urls), properties, false)).transpose()?;
+        let urls = urls.map(|urls| self.registry_urls(urls, properties)).transpose()?;
         let urls = urls.as_deref();
         // The registry's default address is a guess, which must not get the credentials in the file of `CONFIG_VARIABLE`.
-        if urls == Some("") && !names_registry(properties) && self.target()?.config.is_some() {
+        if urls == Some("") && registry_of(properties).is_none() && self.target()?.config.is_some()
+        {
             return usage(format!(
                 "--registry needs a URL, because the file that {CONFIG_VARIABLE} names has no {REGISTRY_URL}."
             ));
@@ -185,8 +206,81 @@ impl ConnectionOptions {
         Ok(registry.transpose()?)
     }
 
+    /// Returns the cluster's schema registry, if anything names it. `urls` is the value of `--registry`.
+    ///
+    /// [`REGISTRY_VARIABLE`] counts only if no option names the cluster, because it may belong to another one.
+    pub(crate) fn named_registry(&self, urls: Option<&str>) -> ToolResult<Option<RegistryClient>> {
+        let properties = self.properties(None, &[])?;
+        let is_named = self.bootstrap_server.is_some() || self.cluster_name.is_some();
+        let of_variable = env::var(REGISTRY_VARIABLE).ok().filter(|_| !is_named);
+        let urls = [urls, registry_of(&properties), of_variable.as_deref()];
+        let urls = urls.into_iter().flatten().find(|it| !it.is_empty());
+        Ok(urls.map(|urls| RegistryClient::new(urls, &properties, self.wait)).transpose()?)
+    }
+
+    /// Returns the schema registry for a tool that calls no broker. `urls` is the value of `--registry`, which may be empty.
+    ///
+    /// The file of [`CONFIG_VARIABLE`] is not used for the default address, which is a guess, or if it names another registry.
+    pub(crate) fn registry_alone(
+        &self,
+        urls: &str,
+        console: &mut ToolConsole,
+    ) -> ToolResult<RegistryClient> {
+        let is_own = self.cluster_name.is_some() || self.command_config.is_some();
+        let mut properties = match self.cluster_name {
+            Some(_) => self.properties(None, &[])?,
+            None if is_own => self.given_properties(None, &[])?,
+            None => {
+                let file = environment().config_file().map_err(ToolError::Usage)?;
+                without_units(file.map(read_variables_file).transpose()?.unwrap_or_default())
+            }
+        };
+        let urls = self.registry_urls(urls, &properties)?;
+        let of_file = registry_of(&properties);
+        let is_guess = urls.is_empty() && of_file.is_none();
+        if is_guess && !self.only_reads && environment().servers.is_some() {
+            // The default address may belong to another cluster.
+            return usage(format!(
+                "{SERVERS_VARIABLE} names a cluster, but nothing names its schema registry. Set {REGISTRY_VARIABLE}, or add --registry URL."
+            ));
+        }
+        let is_other = of_file.is_some_and(|known| !words(&urls).all(|url| has_url(known, url)));
+        if !is_own && !properties.is_empty() && (is_guess || is_other) {
+            let why = if is_guess {
+                "nothing names the registry. Use --registry"
+            } else {
+                "its file names another registry. Use --command-config"
+            };
+            console.error(&format!("{CONFIG_VARIABLE} is not used, because {why}."));
+            properties.clear();
+        }
+        Ok(RegistryClient::new(&urls, &properties, self.wait)?)
+    }
+
+    /// Returns the URLs for [`RegistryClient::new`]. They are empty if the properties name the registry, or if the default address is to
+    /// be tried.
+    fn registry_urls(&self, option: &str, properties: &[(String, String)]) -> ToolResult<String> {
+        if !option.is_empty() || registry_of(properties).is_some() {
+            return Ok(option.to_owned());
+        }
+        match &self.cluster_name {
+            // The variable and the default address may belong to another cluster.
+            Some(name) => usage(format!(
+                "Nothing names the schema registry of cluster '{name}'. Add {REGISTRY_URL} to its file, or use --registry URL."
+            )),
+            None => Ok(env::var(REGISTRY_VARIABLE).unwrap_or_default()),
+        }
+    }
+
     fn target(&self) -> ToolResult<TargetCluster> {
-        TargetCluster::choose(self, &environment()).map_err(ToolError::Usage)
+        let Some(name) = &self.cluster_name else {
+            return TargetCluster::choose(self, &environment()).map_err(ToolError::Usage);
+        };
+        not_together(("cluster", true), ("bootstrap-server", self.bootstrap_server.is_some()))?;
+        let target = named::find(name).map_err(ToolError::Usage)?;
+        // The two files are not merged, because the result could have the account of one and the mechanism of the other.
+        let config = target.config.filter(|_| self.command_config.is_none());
+        Ok(TargetCluster { config, ..target })
     }
 }
 
@@ -205,10 +299,9 @@ impl BrokerOrControllerOptions {
         client_id: &str,
         console: &mut ToolConsole,
     ) -> ToolResult<Client> {
-        not_together(
-            ("bootstrap-server", self.common.bootstrap_server.is_some()),
-            ("bootstrap-controller", self.bootstrap_controller.is_some()),
-        )?;
+        let controllers = ("bootstrap-controller", self.bootstrap_controller.is_some());
+        not_together(("bootstrap-server", self.common.bootstrap_server.is_some()), controllers)?;
+        not_together(("cluster", self.common.cluster_name.is_some()), controllers)?;
         let connection = self.common.or_servers(self.bootstrap_controller.clone());
         let mut client = connection.open(client_id, console).await?;
         if self.bootstrap_controller.is_some() {
@@ -219,43 +312,30 @@ impl BrokerOrControllerOptions {
 
     /// Whether an option names the cluster.
     pub(crate) fn has_address(&self) -> bool {
-        self.common.bootstrap_server.is_some() || self.bootstrap_controller.is_some()
+        self.common.bootstrap_server.is_some()
+            || self.common.cluster_name.is_some()
+            || self.bootstrap_controller.is_some()
     }
 }
 
-/// Returns the properties of the file of [`CONFIG_VARIABLE`], for a tool that calls only a schema registry. They are empty unless the file
-/// names the registry.
-pub(crate) fn registry_properties() -> ToolResult<Properties> {
-    let file = environment().config_file().map_err(ToolError::Usage)?;
-    let properties = file.as_ref().map(read_variables_file).transpose()?;
-    Ok(properties.filter(|it| names_registry(it)).unwrap_or_default())
+/// Returns the URLs of the registry that the properties name.
+fn registry_of(properties: &[(String, String)]) -> Option<&str> {
+    let (_, urls) = properties.iter().rfind(|(key, _)| key == REGISTRY_URL)?;
+    Some(urls.trim()).filter(|it| !it.is_empty())
 }
 
-/// Returns the URLs for [`RegistryClient::new`]. They are empty if the properties name the registry, or if the default address is to be
-/// tried.
-///
-/// A command that changes schemas fails if [`SERVERS_VARIABLE`] names a cluster and nothing names its registry, because the default address
-/// may belong to another cluster.
-pub(crate) fn registry_urls(
-    option: Option<&str>,
-    properties: &[(String, String)],
-    is_change: bool,
-) -> ToolResult<String> {
-    let option = option.unwrap_or_default();
-    if !option.is_empty() || names_registry(properties) {
-        return Ok(option.to_owned());
-    }
-    let urls = env::var(REGISTRY_VARIABLE).unwrap_or_default();
-    if urls.is_empty() && is_change && environment().servers.is_some() {
-        return usage(format!(
-            "{SERVERS_VARIABLE} names a cluster, but nothing names its schema registry. Set {REGISTRY_VARIABLE}, or add --registry URL."
-        ));
-    }
-    Ok(urls)
+fn has_url(urls: &str, url: &str) -> bool {
+    words(urls).any(|it| it.trim_end_matches('/') == url.trim_end_matches('/'))
 }
 
-fn names_registry(properties: &[(String, String)]) -> bool {
-    properties.iter().any(|(key, value)| key == REGISTRY_URL && !value.trim().is_empty())
+/// Converts durations and sizes to plain numbers. An invalid value stays, because the client decides whether that is an error.
+fn without_units(mut properties: Properties) -> Properties {
+    for (key, value) in &mut properties {
+        if let Ok(number) = units::setting_value(key, value) {
+            *value = number;
+        }
+    }
+    properties
 }
 
 fn environment() -> ClusterVariables {
@@ -266,7 +346,13 @@ fn environment() -> ClusterVariables {
 }
 
 fn default_properties(target: &TargetCluster) -> ToolResult<Properties> {
-    target.config.as_ref().map_or(Ok(Vec::new()), read_variables_file)
+    Ok(without_units(match &target.config {
+        None => Vec::new(),
+        Some(file) if target.origin == TargetOrigin::Named => {
+            named::properties(file).map_err(ToolError::Usage)?
+        }
+        Some(file) => read_variables_file(file)?,
+    }))
 }
 
 fn read_variables_file(file: impl AsRef<Path>) -> ToolResult<Properties> {

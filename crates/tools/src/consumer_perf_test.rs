@@ -47,10 +47,10 @@ pub struct ConsumerPerfTestOptions {
     #[arg(long)]
     from_latest: bool,
     /// The most that one request fetches of a partition
-    #[arg(long, value_name = "bytes", default_value_t = 1 << 20)]
+    #[arg(long, value_name = "bytes", default_value_t = 1 << 20, value_parser = crate::units::parse_bytes::<i32>)]
     fetch_size: i32,
     /// The size of the sockets' receive buffers; -1 leaves it to the operating system
-    #[arg(long, value_name = "bytes", default_value_t = 2 << 20)]
+    #[arg(long, value_name = "bytes", default_value_t = 2 << 20, value_parser = crate::units::parse_bytes::<i32>)]
     socket_buffer_size: i32,
     /// Consumer properties: fetch.max.bytes, fetch.min.bytes, isolation.level...; they win over --command-config
     #[arg(long, value_name = "key=value", num_args = 1..)]
@@ -59,13 +59,13 @@ pub struct ConsumerPerfTestOptions {
     #[arg(long = "consumer.config", value_name = "file")]
     consumer_config: Option<PathBuf>,
     /// End if no record arrives for this time
-    #[arg(long, value_name = "ms", default_value_t = 10_000, num_args = 0..=1, default_missing_value = "10000")]
+    #[arg(long, value_name = "ms", default_value_t = 10_000, num_args = 0..=1, default_missing_value = "10000", value_parser = crate::units::parse_ms::<u64>)]
     timeout: u64,
     /// Print a row for each reporting interval, in place of the summary
     #[arg(long)]
     show_detailed_stats: bool,
     /// The time between two rows, or two lines of progress
-    #[arg(long, value_name = "ms", default_value_t = 5000)]
+    #[arg(long, value_name = "ms", default_value_t = 5000, value_parser = crate::units::parse_ms::<u64>)]
     reporting_interval: u64,
     /// The format of times, as a pattern of Java's SimpleDateFormat
     #[arg(long, value_name = "pattern", default_value = "yyyy-MM-dd HH:mm:ss:SSS")]

@@ -43,13 +43,13 @@ pub struct DelegationTokensOptions {
     #[arg(long, value_name = "principal")]
     renewer_principal: Vec<String>,
     /// How long the token can live, renewals included; -1 for as long as the brokers allow
-    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    #[arg(long, value_name = "ms", allow_negative_numbers = true, value_parser = crate::units::parse_ms::<i64>)]
     max_life_time_period: Option<i64>,
     /// How long the token lives from now on; -1 for as long as the brokers allow
-    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    #[arg(long, value_name = "ms", allow_negative_numbers = true, value_parser = crate::units::parse_ms::<i64>)]
     renew_time_period: Option<i64>,
     /// When the token ends; -1 for at once
-    #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+    #[arg(long, value_name = "ms", allow_negative_numbers = true, value_parser = crate::units::parse_ms::<i64>)]
     expiry_time_period: Option<i64>,
     /// The HMAC of the token to renew or to expire
     #[arg(long, value_name = "base64")]

@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use client::{Client, TopicPartition, refused, topic_name};
+use client::{BrokerError, Client, TopicPartition, refused, topic_name};
 use kafka_protocol::messages::{
     DeleteRecordsRequest,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
 };
 use serde_json::Value;
 
-use crate::{ConnectionOptions, ToolConsole, ToolError, ToolResult, json_file, required};
+use crate::{ConnectionOptions, ToolConsole, ToolError, ToolResult, fail_if, json_file, required};
 
 #[derive(Debug, Args)]
 pub struct DeleteRecordsOptions {
@@ -29,17 +29,21 @@ pub(super) async fn run(options: DeleteRecordsOptions, console: &mut ToolConsole
     console.line("Executing records delete operation")?;
     let outcomes = delete(&wanted, &mut client).await?;
     console.line("Records delete operation completed:")?;
-    for ((topic, index), outcome) in outcomes {
+    for ((topic, index), outcome) in &outcomes {
+        let outcome = match outcome {
+            Ok(offset) => format!("low_watermark: {offset}"),
+            Err(refusal) => format!("error: {}", refusal.with_exception()),
+        };
         console.tabbed(&format!("partition: {topic}-{index}\t{outcome}"))?;
     }
-    Ok(())
+    fail_if(outcomes.values().any(Result::is_err))
 }
 
-/// Sends DeleteRecords to the leader of each partition. Returns the result for each.
+/// Sends DeleteRecords to the leader of each partition. Returns the new start of each, or the refusal.
 async fn delete(
     wanted: &BTreeMap<TopicPartition, i64>,
     client: &mut Client,
-) -> ToolResult<BTreeMap<TopicPartition, String>> {
+) -> ToolResult<BTreeMap<TopicPartition, Result<i64, BrokerError>>> {
     let leaders = client.leaders_of(wanted.keys()).await?;
     let mut outcomes = BTreeMap::new();
     for (partition, offset) in wanted {
@@ -47,7 +51,7 @@ async fn delete(
         let leader = match leaders.leader(partition) {
             Ok(leader) => leader,
             Err(err) => {
-                outcomes.insert(partition.clone(), format!("error: {}", err.with_exception()));
+                outcomes.insert(partition.clone(), Err(err));
                 continue;
             }
         };
@@ -62,10 +66,7 @@ async fn delete(
             .with_timeout_ms(client.timeout_ms());
         let response = client.at(leader, 2, &request).await?;
         for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            let outcome = match refused(result.error_code, None) {
-                Ok(()) => format!("low_watermark: {}", result.low_watermark),
-                Err(refusal) => format!("error: {}", refusal.with_exception()),
-            };
+            let outcome = refused(result.error_code, None).map(|()| result.low_watermark);
             outcomes.insert(partition.clone(), outcome);
         }
     }

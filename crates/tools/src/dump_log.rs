@@ -56,10 +56,10 @@ pub struct DumpLogOptions {
     #[arg(long)]
     verify_index_only: bool,
     /// Read at most this number of bytes of a log
-    #[arg(long, value_name = "bytes", default_value_t = i32::MAX, hide_default_value = true, value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(long, value_name = "bytes", default_value_t = i32::MAX, hide_default_value = true, value_parser = crate::units::parse_int_bytes)]
     max_bytes: i32,
     /// The largest batch to compare with an index
-    #[arg(long, value_name = "bytes", default_value_t = 5 << 20, value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(long, value_name = "bytes", default_value_t = 5 << 20, value_parser = crate::units::parse_int_bytes)]
     max_message_size: i32,
 }
 

@@ -5,10 +5,11 @@ mod patterns;
 use std::collections::BTreeMap;
 
 use clap::Args;
+use network::clock;
 use protocol::error::ErrorCode;
 use serde_json::json;
 
-use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, refuse};
+use crate::{ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, refuse, units};
 
 #[derive(Debug, Args)]
 pub struct GetOffsetsOptions {
@@ -23,7 +24,8 @@ pub struct GetOffsetsOptions {
     /// Topics and partitions: topic1:1, topic2:0-3, topic3, topic4:5-, topic5:-3
     #[arg(long, value_name = "pattern,...")]
     topic_partitions: Option<String>,
-    /// earliest, latest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload, or milliseconds since the epoch
+    /// earliest, latest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload, milliseconds since the epoch, a date, or an
+    /// age such as 2h
     #[arg(long, value_name = "time", default_value = "latest", allow_negative_numbers = true)]
     time: String,
     /// Leave out internal topics
@@ -94,7 +96,7 @@ fn parse_time(text: &str) -> ToolResult<i64> {
         "earliest-local" => -4,
         "latest-tiered" => -5,
         "earliest-pending-upload" => -6,
-        _ => text.parse().map_err(|_| {
+        _ => text.parse().or_else(|_| units::parse_time(text, clock::now())).map_err(|_| {
             ToolError::Refused(format!(
                 "Malformed time argument {text}. Please use -1 or latest / -2 or earliest / -3 or max-timestamp / \
                  -4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp"

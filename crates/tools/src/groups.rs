@@ -3,11 +3,11 @@
 mod csv;
 mod delete;
 mod describe;
+mod lag;
 mod list;
 mod offsets_file;
 pub(super) mod reset;
 pub(super) mod scope;
-pub(super) mod time;
 
 use clap::Args;
 use client::Client;
@@ -63,11 +63,14 @@ pub struct GroupsOptions {
     /// With --list show types, or only groups of these
     #[arg(long = "type", value_name = "type,...", num_args = 0..=1, default_missing_value = "")]
     kind: Option<String>,
+    /// With --list: the state, the number of members and the whole lag of each group
+    #[arg(long)]
+    lag: bool,
     /// Show more columns
     #[arg(long)]
     verbose: bool,
     /// How long to wait for the cluster
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = crate::units::parse_ms::<u64>)]
     timeout: Option<u64>,
     /// Only show the new offsets
     #[arg(long)]
@@ -96,6 +99,9 @@ pub(super) async fn run(options: GroupsOptions, console: &mut ToolConsole) -> To
     let names = "--list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex";
     one_action(&actions, names)?;
     options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
+    if options.export {
+        console.print_only_data();
+    }
     if let Some(regex) = &options.validate_regex {
         return console.line(&match topic_filter::TopicFilter::new(regex, false) {
             Ok(_) => format!("The regular expression `{regex}` is valid."),
@@ -135,6 +141,9 @@ async fn connect(options: &GroupsOptions, console: &mut ToolConsole) -> ToolResu
 /// Refuses options that conflict, in Kafka's words.
 fn check(options: &GroupsOptions, console: &mut ToolConsole) -> ToolResult {
     let has_group = !options.group.is_empty();
+    if options.lag && !options.list {
+        return usage("Option [lag] can only be used with option [list]");
+    }
     if options.list {
         for (name, given) in [
             ("group", has_group),

@@ -3,14 +3,15 @@
 //! Each tool has its file. A tool sends requests through [`client`] and prints its results through `ToolConsole`. It returns a failure as a
 //! `ToolError`. This file words that as Kafka's tool of the same name does, so that a script which looks for Kafka's words finds them.
 //!
-//! The tools differ from Kafka's in three ways: lists are sorted where Kafka's are in the order of a hash table, there are no stack traces,
-//! and a usage error prints one line instead of the whole help text.
+//! Unlike Kafka's, the tools sort their lists, print no stack traces, print one line for a usage error, and exit with an error after
+//! every refusal.
 //!
 //! `tests/transcripts` holds what Apache Kafka's own tools print, and these must print the same.
 
 mod accounts;
 mod acls;
 mod api_versions;
+mod apply;
 mod balance;
 pub mod cli;
 mod client_metrics;
@@ -21,9 +22,11 @@ mod connection;
 mod console;
 mod consume;
 mod consumer_perf_test;
+mod definition;
 mod delegation_tokens;
 mod delete_records;
 mod dump_log;
+mod export;
 mod features;
 mod get_offsets;
 mod groups;
@@ -55,6 +58,7 @@ mod topic_filter;
 mod topics;
 mod transactions;
 mod tuning;
+mod units;
 
 use std::process::ExitCode;
 
@@ -123,6 +127,10 @@ pub enum ToolCommand {
     ClientMetrics(Box<client_metrics::ClientMetricsOptions>),
     /// Make accounts and their ACLs agree with a directory of files
     Accounts(accounts::AccountsOptions),
+    /// Print the topics, accounts, ACLs, quotas, settings and schemas as YAML
+    Export(export::ExportOptions),
+    /// Make a cluster agree with YAML files
+    Apply(apply::ApplyOptions),
     /// Show and even out the load of the brokers
     Balance(balance::BalanceOptions),
     /// Check all replicas of a topic now, and repair the damaged ones
@@ -175,8 +183,6 @@ struct ErrorStyle {
     stream: ErrorStream,
     /// Whether the prefix also precedes the errors that the tool finds by itself.
     prefixes_own_errors: bool,
-    /// Whether the tool exits with 0 after a broker has refused a request.
-    refusal_is_success: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -207,11 +213,28 @@ impl ToolCommand {
                 return ExitCode::from(failure_code(name));
             }
         };
+        if !self.needs_terminal() {
+            console.show_activity();
+        }
         let result = runtime.block_on(dispatch(self, &mut console));
         // The runtime is not awaited, because a thread that waits for standard input or for a name server would hold up the exit.
         runtime.shutdown_background();
         let printed = console.finish(result.is_ok());
         conclude(result.and(printed), &style, name, &mut console)
+    }
+
+    /// Whether the tool reads or prints for as long as it runs, so that a line of progress would be in the way.
+    fn needs_terminal(&self) -> bool {
+        matches!(
+            self,
+            Self::Produce(_)
+                | Self::Consume(_)
+                | Self::ShareConsume(_)
+                | Self::ProducerPerfTest(_)
+                | Self::ConsumerPerfTest(_)
+                | Self::DumpLog(_)
+                | Self::Sandbox(_)
+        )
     }
 
     fn error_style(&self) -> ErrorStyle {
@@ -240,7 +263,6 @@ impl ToolCommand {
             prefix,
             stream,
             prefixes_own_errors: !matches!(self, Self::Configs(_) | Self::ClientMetrics(_)),
-            refusal_is_success: matches!(self, Self::Groups(_) | Self::ShareGroups(_)),
         }
     }
 }
@@ -285,6 +307,8 @@ async fn dispatch(tool: ToolCommand, console: &mut ToolConsole) -> ToolResult {
         ToolCommand::Storage(options) => storage::run(options, console),
         ToolCommand::ClientMetrics(options) => client_metrics::run(*options, console).await,
         ToolCommand::Accounts(options) => accounts::run(options, console).await,
+        ToolCommand::Export(options) => export::run(options, console).await,
+        ToolCommand::Apply(options) => apply::run(options, console).await,
         ToolCommand::Sandbox(options) => sandbox::run(options, console).await,
         ToolCommand::Scrub(options) => scrub::run(options, console).await,
         ToolCommand::ClusterMirrors(options) => cluster_mirrors::run(*options, console).await,
@@ -303,7 +327,7 @@ fn conclude(
 ) -> ExitCode {
     let mut prefix = style.prefix;
     let failure = ExitCode::from(failure_code(name));
-    let (text, code) = match result {
+    let text = match result {
         Ok(()) | Err(ToolError::OutputClosed) => return ExitCode::SUCCESS,
         Err(ToolError::Reported(code)) => return ExitCode::from(code),
         Err(ToolError::Usage(text)) => {
@@ -311,17 +335,13 @@ fn conclude(
             console.error(&format!("`sordini {name} --help` lists the options."));
             return failure;
         }
-        Err(ToolError::Client(client::Error::Refused(refusal))) => {
-            // With `--json` a refusal always fails: no script expects Kafka's exit code then, and it must learn that there is no JSON.
-            let is_success = style.refusal_is_success && !console.is_json();
-            (refusal.to_string(), if is_success { ExitCode::SUCCESS } else { failure })
-        }
-        Err(ToolError::Client(err)) => (err.to_string(), failure),
+        Err(ToolError::Client(client::Error::Refused(refusal))) => refusal.to_string(),
+        Err(ToolError::Client(err)) => err.to_string(),
         Err(ToolError::Refused(text)) => {
             if !style.prefixes_own_errors {
                 prefix = "";
             }
-            (text, failure)
+            text
         }
     };
     let text = format!("{prefix}{text}");
@@ -333,7 +353,7 @@ fn conclude(
         }
         ErrorStream::Err => console.error(&text),
     }
-    code
+    failure
 }
 
 /// Prints the warning of a producer or a consumer that waits for a broker.
@@ -362,6 +382,11 @@ fn usage<T>(why: impl Into<String>) -> ToolResult<T> {
 /// Fails because the tool itself sees that the command cannot be done.
 fn refuse<T>(why: impl Into<String>) -> ToolResult<T> {
     Err(ToolError::Refused(why.into()))
+}
+
+/// Ends a command that has gone on after refusals, and has printed them.
+fn fail_if(has_refusals: bool) -> ToolResult {
+    if has_refusals { Err(ToolError::Reported(1)) } else { Ok(()) }
 }
 
 /// Returns the value of a required option, or fails if it is missing.

@@ -1,9 +1,9 @@
 //! `sordini log-dirs`: the equivalent of `kafka-log-dirs.sh`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use client::{Client, refused, topic_name};
+use client::{Client, Error, TopicPartition, refused, topic_name};
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, describe_log_dirs_request::DescribableLogDirTopic,
     describe_log_dirs_response::DescribeLogDirsResult,
@@ -37,6 +37,14 @@ pub struct LogDirsOptions {
     json: JsonFlag,
 }
 
+/// The bytes that a partition has on the disks of the running brokers.
+#[derive(Debug, Default)]
+pub(super) struct PartitionSize {
+    /// The size of the largest replica.
+    pub(super) largest_bytes: u64,
+    pub(super) total_bytes: u64,
+}
+
 pub(super) async fn run(options: LogDirsOptions, console: &mut ToolConsole) -> ToolResult {
     required(options.describe.then_some(&()), "describe")?;
     let mut client = options.connection.guessing().open("sordini-log-dirs", console).await?;
@@ -63,6 +71,28 @@ pub(super) async fn run(options: LogDirsOptions, console: &mut ToolConsole) -> T
         joined(brokers, ",")
     ))?;
     console.line(&format!("{{\"brokers\":[{}],\"version\":1}}", responses.join(",")))
+}
+
+/// Returns the size of each partition that has a replica on a running broker.
+pub(super) async fn partition_sizes(
+    client: &mut Client,
+) -> Result<BTreeMap<TopicPartition, PartitionSize>, Error> {
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let mut sizes: BTreeMap<TopicPartition, PartitionSize> = BTreeMap::new();
+    for broker in client.brokers().await?.into_keys() {
+        let response = client.at(broker, 4, &request).await?;
+        refused(response.error_code, None)?;
+        for topic in response.results.iter().flat_map(|dir| &dir.topics) {
+            for replica in &topic.partitions {
+                let bytes = u64::try_from(replica.partition_size).unwrap_or(0);
+                let size =
+                    sizes.entry((topic.name.to_string(), replica.partition_index)).or_default();
+                size.largest_bytes = size.largest_bytes.max(bytes);
+                size.total_bytes = size.total_bytes.saturating_add(bytes);
+            }
+        }
+    }
+    Ok(sizes)
 }
 
 /// Describes a directory for `--json`. The JSON of Kafka's tool has another style of keys, and joins a topic's name with the partition's

@@ -66,13 +66,13 @@ pub struct ReassignPartitionsOptions {
     #[arg(long)]
     disable_rack_aware: bool,
     /// Limit moves between brokers, in bytes a second
-    #[arg(long, value_name = "bytes")]
+    #[arg(long, value_name = "bytes", value_parser = crate::units::parse_bytes::<i64>)]
     throttle: Option<i64>,
     /// Limit moves between the directories of a broker, in bytes a second
-    #[arg(long, value_name = "bytes")]
+    #[arg(long, value_name = "bytes", value_parser = crate::units::parse_bytes::<i64>)]
     replica_alter_log_dirs_throttle: Option<i64>,
     /// How long to wait until moves between directories can begin, in ms
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = crate::units::parse_ms::<u64>)]
     timeout: Option<u64>,
     /// Start moves although others are under way, or change their limits
     #[arg(long)]
@@ -261,12 +261,12 @@ async fn execute(
     }
     if let Some(rate) = between_brokers {
         let moves = plan::moves(&underway, &current, &targets);
-        cluster::throttle_moves(&moves, rate, client).await?;
+        cluster::throttle_moves(&moves, rate, client, console).await?;
         console.line(&format!("The inter-broker throttle limit was set to {rate} B/s"))?;
     }
     if let Some(rate) = between_dirs {
         let brokers = plan.directories.keys().map(|(_, _, broker)| *broker);
-        cluster::throttle_directory_moves(&brokers.collect(), rate, client).await?;
+        cluster::throttle_directory_moves(&brokers.collect(), rate, client, console).await?;
         console.line(&format!("The replica-alter-dir throttle limit was set to {rate} B/s"))?;
     }
     let may_change = !options.disallow_replication_factor_change;
@@ -513,14 +513,14 @@ async fn clear_throttles(
         plural(brokers.len()),
         joined(&brokers, ",")
     ))?;
-    cluster::clear_broker_throttles(&brokers, client).await?;
+    cluster::clear_broker_throttles(&brokers, client, console).await?;
     let topics = plan.topics();
     console.line(&format!(
         "Clearing topic-level throttles on topic{} {}",
         plural(topics.len()),
         joined(&topics, ",")
     ))?;
-    cluster::clear_topic_throttles(&topics, client).await
+    cluster::clear_topic_throttles(&topics, client, console).await
 }
 
 /// Prints which partitions were refused and why, and fails.

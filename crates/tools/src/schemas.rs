@@ -3,7 +3,7 @@
 //! Kafka has no such tool. The exit code tells a CI job whether the schema is at fault (1) or anything else (2).
 
 mod audit;
-mod file;
+pub(crate) mod file;
 
 use std::path::PathBuf;
 
@@ -11,12 +11,11 @@ use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use client::registry::{
     self as rest, LATEST, RegistryClient, SchemaDefinition, SchemaEntry, SchemaReference,
 };
-use registry::{json::Json, schema::SchemaType};
+use registry::{incompatibility::IncompatibilityReason, json::Json, schema::SchemaType};
 use serde_json::json;
 
 use crate::{
-    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, connection, joined, required,
-    usage,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined, required, usage,
 };
 
 /// The exit code for a schema that is invalid or incompatible.
@@ -51,6 +50,9 @@ pub struct SchemasOptions {
     /// The registry's URLs; by default schema.registry.url of --command-config, SCHEMA_REGISTRY_URL, or http://localhost:8081
     #[arg(long, value_name = "url,...")]
     registry: Option<String>,
+    /// The cluster whose registry and client properties are in ~/.config/sordini/clusters/NAME.properties
+    #[arg(long = "cluster", alias = "cluster-name", value_name = "name")]
+    cluster_name: Option<String>,
     /// Client properties: basic.auth.user.info, bearer.auth.token, schema.registry.ssl.*, or else the Kafka account and ssl.*
     #[arg(short, long, value_name = "file")]
     command_config: Option<PathBuf>,
@@ -124,23 +126,25 @@ pub struct SchemasOptions {
 pub(super) async fn run(options: SchemasOptions, console: &mut ToolConsole) -> ToolResult {
     options.json.apply(console);
     refuse_idle_options(&options)?;
+    if options.register || options.check || options.set_compatibility.is_some() {
+        let subject = options.subject.as_deref().unwrap_or_default();
+        security::names::check_exact("subject", subject).map_err(ToolError::Usage)?;
+    }
+    let is_change = options.register || options.delete || options.set_compatibility.is_some();
+    let (servers, config) = (options.bootstrap_server.clone(), options.command_config.clone());
+    let connection = ConnectionOptions::new(servers, config, options.wait)
+        .named(options.cluster_name.clone())
+        .guessing_if(!is_change);
     if options.audit {
-        let connection =
-            ConnectionOptions::new(options.bootstrap_server, options.command_config, options.wait)
-                .guessing();
         let topic = options.topic.as_deref().unwrap_or("_schemas");
         return audit::run(&connection, topic, console).await;
     }
-    let properties = match &options.command_config {
-        Some(file) => client::resolved_properties(file)?,
-        None if options.registry.as_deref().is_none_or(str::is_empty) => {
-            connection::registry_properties()?
-        }
-        None => Vec::new(),
-    };
-    let is_change = options.register || options.delete || options.set_compatibility.is_some();
-    let urls = connection::registry_urls(options.registry.as_deref(), &properties, is_change)?;
-    let registry = &mut RegistryClient::new(&urls, &properties, options.wait)?;
+    if options.file.as_ref().is_some_and(|it| it.as_os_str() == "-") {
+        // A person may type the schema.
+        console.end_progress();
+    }
+    let registry =
+        &mut connection.registry_alone(options.registry.as_deref().unwrap_or_default(), console)?;
     let subject = options.subject.as_deref();
     if options.list {
         list(&options, registry, console).await
@@ -278,6 +282,14 @@ async fn register(
     let subject = required(options.subject.as_deref(), "subject")?;
     let schema = definition(options)?;
     let registered = registry.register(subject, &schema, options.normalize).await;
+    // A refusal has all its reasons in one text, and a check has them one by one.
+    if registered.as_ref().is_err_and(rest::Error::is_bad_schema)
+        && let Ok(verdict) = registry.check(subject, None, &schema, options.normalize).await
+        && !verdict.is_compatible
+    {
+        refusal(subject, &verdict.messages).for_each(|line| console.error(&line));
+        return Err(ToolError::Reported(BAD_SCHEMA));
+    }
     let rest::RegisteredSchema { id, version } =
         registered.map_err(|err| schema_error(err, console))?;
     let version = version.map_or("a version".to_owned(), |it| format!("version {it}"));
@@ -296,11 +308,8 @@ async fn check(
     let document = |is_new: bool| json!({"is_compatible": verdict.is_compatible, "is_new_subject": is_new, "reasons": verdict.messages});
     if !verdict.is_compatible {
         console.document(&document(false));
-        let first = format!("The schema is not compatible with subject {subject}.");
-        let reasons = verdict.messages.iter().map(|it| format!("  {it}"));
-        let mut lines = std::iter::once(first).chain(reasons);
         // A failure to print is ignored, so that a closed output does not turn the verdict into success.
-        let _ = lines.try_for_each(|line| console.line(&line));
+        let _ = refusal(subject, &verdict.messages).try_for_each(|line| console.line(&line));
         return Err(ToolError::Reported(BAD_SCHEMA));
     }
     // Any schema is compatible with a misspelt subject, so the output says if the subject does not exist.
@@ -315,6 +324,13 @@ async fn check(
     } else {
         format!("The schema is compatible with subject {subject}.")
     })
+}
+
+/// Returns the lines that say why a schema is not compatible.
+fn refusal(subject: &str, messages: &[String]) -> impl Iterator<Item = String> {
+    let first = format!("The schema is not compatible with subject {subject}.");
+    let reasons = messages.iter().filter_map(|it| IncompatibilityReason::parse(it));
+    std::iter::once(first).chain(reasons.map(|it| format!("  {}", it.sentence)))
 }
 
 async fn delete(

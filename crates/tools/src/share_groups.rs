@@ -7,7 +7,7 @@ use clap::Args;
 use client::Client;
 
 use crate::{
-    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, fail_if,
     kinds_of_groups::{self, status},
     one_action,
     table::{fixed, growing},
@@ -61,7 +61,7 @@ pub struct ShareGroupsOptions {
     #[arg(long)]
     verbose: bool,
     /// How long to wait for the cluster
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = crate::units::parse_ms::<u64>)]
     timeout: Option<u64>,
     /// Only show the new offsets
     #[arg(long)]
@@ -75,8 +75,8 @@ pub struct ShareGroupsOptions {
     /// Move to the end
     #[arg(long)]
     to_latest: bool,
-    /// Move to the first record from this time on
-    #[arg(long, value_name = "YYYY-MM-DDThh:mm:ss.sss")]
+    /// Move to the first record from this time on: 2026-11-21, 2026-11-21T14:30:00 or 2h, in UTC unless a zone follows
+    #[arg(long, value_name = "time")]
     to_datetime: Option<String>,
     #[command(flatten)]
     json: JsonFlag,
@@ -136,7 +136,7 @@ async fn delete(
         let deleted = deleted.join(", ");
         console.line(&format!("Deletion of requested share groups ({deleted}) was successful."))?;
     }
-    if failed { Err(ToolError::Reported(1)) } else { Ok(()) }
+    fail_if(failed)
 }
 
 async fn delete_offsets(
@@ -151,10 +151,12 @@ async fn delete_offsets(
         return usage("Option [delete-offsets] takes the following options: [topic]");
     }
     let outcomes = client.forget_in_share_group(group, &options.topic).await?;
+    let has_refusals = outcomes.iter().any(|(_, outcome)| outcome.is_err());
     let rows = outcomes.into_iter();
     let rows = rows.map(|(topic, outcome)| vec![topic, status(outcome.as_ref().err())]);
     let columns = [growing("TOPIC", 15), fixed("STATUS", 0)];
-    console.table_paragraph(&columns, &rows.collect::<Vec<_>>())
+    let printed = console.table_paragraph(&columns, &rows.collect::<Vec<_>>());
+    fail_if(has_refusals).and(printed)
 }
 
 /// Returns the groups that the options name, or all share groups with `--all-groups`.

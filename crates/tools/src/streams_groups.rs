@@ -9,7 +9,7 @@ use client::Client;
 use protocol::error::ErrorCode;
 
 use crate::{
-    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, groups::reset::ResetOptions,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolResult, fail_if, groups::reset::ResetOptions,
     kinds_of_groups, one_action, usage,
 };
 
@@ -51,7 +51,7 @@ pub struct StreamsGroupsOptions {
     #[arg(long)]
     verbose: bool,
     /// How long to wait for the cluster
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = crate::units::parse_ms::<u64>)]
     timeout: Option<u64>,
     /// The topic that the application reads, or some of its partitions as in topic:0,1; may be repeated
     #[arg(long, value_name = "topic")]
@@ -85,6 +85,9 @@ pub(super) async fn run(options: StreamsGroupsOptions, console: &mut ToolConsole
     let names = "--list, --describe, --delete, --reset-offsets.";
     one_action(&actions, names)?;
     options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
+    if options.export {
+        console.print_only_data();
+    }
     if !options.list && options.group.is_empty() && !options.all_groups {
         return usage("One of the following options is required: --group, --all-groups.");
     }
@@ -110,7 +113,7 @@ pub(super) async fn run(options: StreamsGroupsOptions, console: &mut ToolConsole
     }
 }
 
-/// Deletes the groups. It succeeds even if a deletion is refused, as Kafka's tool does.
+/// Deletes the groups, and goes on after a group that cannot be deleted.
 async fn delete(
     options: &StreamsGroupsOptions,
     client: &mut Client,
@@ -152,7 +155,8 @@ async fn delete(
         console
             .line(&format!("Deletion of requested streams groups ({deleted}) was successful."))?;
     }
-    internal::delete_all(internal, client, console).await
+    internal::delete_all(internal, client, console).await?;
+    fail_if(!failures.is_empty())
 }
 
 async fn selected_groups(

@@ -1,26 +1,31 @@
 //! `sordini topics`: the equivalent of `kafka-topics.sh`.
 
 mod deleted;
+mod deletion;
 mod describe;
+mod existing;
 mod factor;
+mod sizes;
 
 use std::collections::BTreeSet;
 
 use clap::Args;
-use client::{Client, Error, refused, topic_name};
+use client::{Client, refused, topic_name};
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest,
     create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
-    delete_topics_request::DeleteTopicState,
 };
 use protocol::error::ErrorCode;
 
-pub(crate) use self::describe::configs;
+pub(crate) use self::{deletion::delete_named, describe::configs};
 use crate::{
-    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, not_together, one_action,
-    refuse, required, topic_filter::TopicFilter, usage,
+    ConnectionOptions, JsonFlag, ToolConsole, ToolError, ToolResult, joined, not_together,
+    one_action, plural, refuse, required, topic_filter::TopicFilter, units, usage,
 };
+
+/// The most names that a question shows.
+const SHOWN_NAMES_MAX: usize = 20;
 
 #[derive(Debug, Args)]
 pub struct TopicsOptions {
@@ -56,7 +61,10 @@ pub struct TopicsOptions {
     /// With --list: the deleted topics that are kept, and whether each can come back
     #[arg(long)]
     deleted: bool,
-    /// A topic's name; except with --create and --undelete a regular expression
+    /// With --list: the size of each topic
+    #[arg(long, conflicts_with = "deleted")]
+    size: bool,
+    /// A topic's name. Except with --create and --undelete, also several with commas between them, or a regular expression
     #[arg(long, value_name = "name")]
     topic: Option<String>,
     /// The id of the topic to describe, or to undelete if several had its name
@@ -77,6 +85,9 @@ pub struct TopicsOptions {
     /// Gone since Kafka 4.0: `sordini configs` changes configurations
     #[arg(long, value_name = "key", hide = true)]
     delete_config: Vec<String>,
+    /// At a terminal, delete or change the topics of a regular expression without a question
+    #[arg(long)]
+    force: bool,
     /// Do nothing if the topic does not exist
     #[arg(long)]
     if_exists: bool,
@@ -132,6 +143,8 @@ pub(super) async fn run(options: TopicsOptions, console: &mut ToolConsole) -> To
         deleted::undelete(&options, &mut client, console).await
     } else if options.deleted {
         deleted::list(&options, &mut client, console).await
+    } else if options.size {
+        sizes::list(&options, &mut client, console).await
     } else if options.list {
         list(&options, &mut client, console).await
     } else if options.describe {
@@ -139,9 +152,9 @@ pub(super) async fn run(options: TopicsOptions, console: &mut ToolConsole) -> To
     } else if options.alter && options.replication_factor.is_some() {
         factor::alter(&options, &mut client, console).await
     } else if options.alter {
-        alter(&options, &mut client).await
+        alter(&options, &mut client, console).await
     } else {
-        delete(&options, &mut client).await
+        deletion::run(&options, &mut client, console).await
     }
 }
 
@@ -158,12 +171,8 @@ fn check(options: &TopicsOptions, console: &mut ToolConsole) -> ToolResult {
              (To alter topic configurations, the kafka-configs tool can be used.)",
         );
     }
-    let needs_topic =
-        (options.create || options.alter || options.delete) && options.topic.is_none();
-    if needs_topic && (options.topic_id.is_none() || options.create) {
-        required(options.topic.as_deref(), "topic")?;
-    }
-    if options.undelete {
+    // `--topic-id` cannot replace the name here. Without a name, the change would apply to all topics.
+    if !options.list && !options.describe {
         required(options.topic.as_deref(), "topic")?;
     }
     if options.alter && options.replication_factor.is_none() {
@@ -196,6 +205,7 @@ fn check(options: &TopicsOptions, console: &mut ToolConsole) -> ToolResult {
     }
     only_with(overrides, describe)?;
     only_with(("deleted", options.deleted), ("list", options.list))?;
+    only_with(("size", options.size), ("list", options.list))?;
     only_with(("if-not-exists", options.if_not_exists), create)?;
     only_with(("config", !options.config.is_empty()), create)?;
     if options.alter { Ok(()) } else { only_with(factor, create) }
@@ -261,6 +271,7 @@ async fn create(
     match outcome {
         Ok(()) => console.line(&format!("Created topic {name}.")),
         Err(refusal) if options.if_not_exists && refusal.code == ErrorCode::TopicAlreadyExists => {
+            existing::warn_of_differences(&request.topics[0], client, console).await;
             Ok(())
         }
         Err(refusal) => Err(refusal.into()),
@@ -273,9 +284,10 @@ fn parse_config(pair: &str) -> ToolResult<CreatableTopicConfig> {
             "Invalid topic config: all configs to be added must be in the format \"key=val\", not \"{pair}\""
         ))
     })?;
+    let value = units::setting_value(key.trim(), value.trim()).map_err(ToolError::Refused)?;
     Ok(CreatableTopicConfig::default()
         .with_name(key.trim().to_owned().into())
-        .with_value(Some(value.trim().to_owned().into())))
+        .with_value(Some(value.into())))
 }
 
 /// Parses `--replica-assignment`. `1:2,2:1` puts partition 0 on brokers 1 and 2, and partition 1 on brokers 2 and 1.
@@ -319,7 +331,11 @@ async fn list(
     console.list(names)
 }
 
-async fn alter(options: &TopicsOptions, client: &mut Client) -> ToolResult {
+async fn alter(
+    options: &TopicsOptions,
+    client: &mut Client,
+    console: &mut ToolConsole,
+) -> ToolResult {
     let names = existing_topics(options, client).await?;
     if names.is_empty() {
         return Ok(());
@@ -329,6 +345,7 @@ async fn alter(options: &TopicsOptions, client: &mut Client) -> ToolResult {
         None => None,
         Some(text) => Some(replica_assignment(text)?),
     };
+    confirm_matches("Add partitions to", &names, options, client, console)?;
     let mut topics = Vec::new();
     for name in &names {
         let assignments = match &assignment {
@@ -359,29 +376,30 @@ async fn alter(options: &TopicsOptions, client: &mut Client) -> ToolResult {
     Ok(())
 }
 
-async fn delete(options: &TopicsOptions, client: &mut Client) -> ToolResult {
-    let names = existing_topics(options, client).await?;
-    Ok(delete_named(&names, client).await?)
-}
-
-pub(super) async fn delete_named(names: &[String], client: &mut Client) -> Result<(), Error> {
-    if names.is_empty() {
+/// Lets a person at a terminal confirm a change that cannot be taken back, if a regular expression has selected the topics.
+fn confirm_matches(
+    action: &str,
+    names: &[String],
+    options: &TopicsOptions,
+    client: &mut Client,
+    console: &mut ToolConsole,
+) -> ToolResult {
+    if options.force || names.is_empty() || !is_by_pattern(options)? {
         return Ok(());
     }
-    let request = DeleteTopicsRequest::default().with_timeout_ms(client.timeout_ms());
-    let request = match client.version::<DeleteTopicsRequest>(6).await? {
-        6 => {
-            let topic =
-                |name: &String| DeleteTopicState::default().with_name(Some(topic_name(name)));
-            request.with_topics(names.iter().map(topic).collect())
-        }
-        _ => request.with_topic_names(names.iter().map(|name| topic_name(name)).collect()),
-    };
-    let response = client.any(6, &request).await?;
-    for result in &response.responses {
-        refused(result.error_code, result.error_message.as_ref())?;
+    let mut shown = joined(names.iter().take(SHOWN_NAMES_MAX), ", ");
+    if SHOWN_NAMES_MAX < names.len() {
+        shown += &format!(" and {} more", names.len() - SHOWN_NAMES_MAX);
     }
+    console.confirm(&format!("{action} {} topic{}: {shown}?", names.len(), plural(names.len())))?;
+    client.begin_operation();
     Ok(())
+}
+
+/// Whether `--topic` can select topics that it does not spell out.
+fn is_by_pattern(options: &TopicsOptions) -> ToolResult<bool> {
+    let topic = required(options.topic.as_deref(), "topic")?;
+    Ok(!TopicFilter::new(topic, false)?.has_only_names())
 }
 
 /// Returns the topics that the options select. Fails if there is none, unless `--if-exists` is given.

@@ -29,7 +29,7 @@ enum TransactionsSubcommand {
     /// List transactional ids and their states
     List {
         /// Only transactions that have run for longer than this; all if it is negative
-        #[arg(long, value_name = "ms", allow_negative_numbers = true)]
+        #[arg(long, value_name = "ms", allow_negative_numbers = true, value_parser = crate::units::parse_ms::<i64>)]
         duration_filter: Option<i64>,
         /// Only transactional ids that match this regular expression
         #[arg(long, value_name = "regex")]

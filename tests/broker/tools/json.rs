@@ -60,7 +60,6 @@ fn a_command_that_fails_prints_no_document_and_says_why_on_standard_error() {
         ("topics --describe --topic nosuch", "does not exist"),
         ("acls --list", "Error while executing ACL command"),
         ("streams-groups --describe --group nosuch", "not found"),
-        // Without the option, these two exit with 0, as Kafka's tools do.
         ("groups --describe --group nosuch", "not found"),
         ("share-groups --describe --group nosuch --state", "not found"),
     ] {

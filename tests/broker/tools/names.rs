@@ -46,7 +46,7 @@ fn an_export_has_no_formula_and_no_control_character_and_reads_back() {
         let groups = ["--group", HOSTILE, "--group", "=1+1", "--group", "@SUM(A1)"];
         let words = ["groups", "--reset-offsets", "--export", "-b", &address];
         let (out, err, code) = run(&[&words[..], &groups, more].concat(), "");
-        assert_eq!((err.as_str(), code), ("", 0), "{out}");
+        assert!(code == 0 && !err.contains("\nFORGED"), "{out}{err}");
         out
     };
     let exported = reset(&["--topic", "t", "--to-earliest", "--execute"]);

@@ -61,7 +61,7 @@ fn two_brokers() -> (TestBroker, TestBroker) {
     let alone = [("offsets.topic.replication.factor", "1")];
     let first = TestBroker::start_with_controller(&[&SETTINGS[..], &alone].concat());
     let group = format!("groups --describe --group g -b {}", first.address);
-    assert_eq!(tool(&group).2, 0);
+    assert!(tool(&group).0.contains("not found"));
     let second = first.join(&[]);
     (first, second)
 }

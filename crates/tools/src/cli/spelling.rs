@@ -6,6 +6,7 @@
 //! | `--topic -a` | a value with a dash |
 //! | `--list --list`, `--list=true` | `--list` |
 //! | a word that belongs to no option | nothing |
+//! | `acls --cluster prod`, without an address | `acls --cluster-name prod` |
 //!
 //! Two spellings stay errors, because Kafka's meaning is the opposite of what a reader expects: `false` after a flag, which sets the flag
 //! there, and an option in the place of a value.
@@ -13,6 +14,7 @@
 use std::ffi::OsString;
 
 use clap::{Arg, Command};
+use security::acl::CLUSTER_NAME;
 
 #[derive(Debug, Default)]
 pub(super) struct RespelledLine {
@@ -30,7 +32,7 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> RespelledLine 
     let ignores_words = super::kafka_name(tool).is_some()
         && !tool.has_subcommands()
         && tool.get_positionals().next().is_none();
-    let mut words = words.into_iter();
+    let mut words = with_cluster_name(tool, words).into_iter();
     let mut all = RespelledLine { words: words.by_ref().take(2).collect(), ignored: Vec::new() };
     let mut words = (1..).zip(words).peekable();
     let mut commands = vec![tool];
@@ -76,6 +78,36 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> RespelledLine 
         all.words.push(respelled);
     }
     all
+}
+
+/// Makes `--cluster NAME` choose the cluster also in `acls`, where `--cluster` alone is a resource. Otherwise the name would be ignored,
+/// and the command would grant permissions on the whole of another cluster.
+///
+/// Scripts for Kafka's tool may have any word there. They keep their meaning, because they also have an address.
+fn with_cluster_name(tool: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
+    let has_address = words
+        .iter()
+        .filter_map(|it| it.to_str())
+        .any(|word| ["--b", "-b", "-C"].iter().any(|start| word.starts_with(start)));
+    if tool.get_name() != "acls" || has_address {
+        return words;
+    }
+    let is_name = |word: &str| {
+        !word.starts_with('-')
+            && !is_negation(word)
+            && !["", "true", "*", CLUSTER_NAME].contains(&word)
+    };
+    for at in 0..words.len() {
+        let text = |at: usize| words.get(at).and_then(|it| it.to_str()).unwrap_or_default();
+        words[at] = match find_option(&[tool], text(at)) {
+            Some((_, "cluster", None)) if is_name(text(at + 1)) => "--cluster-name".into(),
+            Some((_, "cluster", Some(name))) if is_name(name) => {
+                format!("--cluster-name={name}").into()
+            }
+            _ => continue,
+        };
+    }
+    words
 }
 
 /// Returns the option that a word names in full, with one dash or two, together with its name and the text after a `=`.

@@ -28,7 +28,7 @@ pub(super) struct ClusterVariables {
 pub(super) struct TargetCluster {
     pub(super) servers: String,
     pub(super) origin: TargetOrigin,
-    /// The file of [`CONFIG_VARIABLE`], if it applies.
+    /// The file of [`CONFIG_VARIABLE`] or of `--cluster`, if it applies.
     pub(super) config: Option<PathBuf>,
     /// A notice about the choice, which the tool prints on standard error.
     pub(super) notice: Option<String>,
@@ -37,12 +37,14 @@ pub(super) struct TargetCluster {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TargetOrigin {
     Option,
+    /// The file of `--cluster`.
+    Named,
     Variable,
     Guess,
 }
 
 impl TargetCluster {
-    /// Chooses the cluster. The error is a sentence for the user.
+    /// Chooses the cluster of a command line without `--cluster`. The error is a sentence for the user.
     pub(super) fn choose(
         options: &ConnectionOptions,
         environment: &ClusterVariables,

@@ -9,7 +9,7 @@ use protocol::error::ErrorCode;
 
 use super::{GroupsOptions, scope::TopicScope, selected_groups};
 use crate::{
-    ToolConsole, ToolResult,
+    ToolConsole, ToolError, ToolResult, fail_if,
     kinds_of_groups::{self, status},
     table::{fixed, growing},
 };
@@ -22,7 +22,10 @@ pub(super) async fn groups(
 ) -> ToolResult {
     let mut deleted = Vec::new();
     let mut kept = Vec::new();
-    for id in selected_groups(options, client).await? {
+    let groups = selected_groups(options, client).await?;
+    let progress = console.progress("Deleting groups", Some(groups.len() as u64));
+    for id in groups {
+        progress.advance(1);
         match kinds_of_groups::delete(&id, client).await? {
             Ok(()) => deleted.push(format!("'{id}'")),
             Err(refusal) => kept.push(format!(
@@ -31,6 +34,7 @@ pub(super) async fn groups(
             )),
         }
     }
+    drop(progress);
     if kept.is_empty() {
         return console.line(&format!(
             "Deletion of requested consumer groups ({}) was successful.",
@@ -47,7 +51,7 @@ pub(super) async fn groups(
             deleted.join(", ")
         ))?;
     }
-    Ok(())
+    Err(ToolError::Reported(1))
 }
 
 /// Deletes a group's committed offsets for some topics.
@@ -81,6 +85,7 @@ pub(super) async fn offsets(
                 .with_partitions(partitions.into_iter().map(partition).collect()),
         );
     }
+    let lacks_topics = !rows.is_empty();
     let request = OffsetDeleteRequest::default()
         .with_group_id(GroupId(group.to_owned().into()))
         .with_topics(topics);
@@ -120,5 +125,6 @@ pub(super) async fn offsets(
     }?;
     rows.sort();
     let columns = [growing("TOPIC", 15), fixed("PARTITION", 10), fixed("STATUS", 15)];
-    console.table_paragraph(&columns, &rows)
+    let printed = console.table_paragraph(&columns, &rows);
+    fail_if(lacks_topics || partial || whole.is_some()).and(printed)
 }

@@ -3,7 +3,7 @@
 use client::Client;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
-use super::GroupsOptions;
+use super::{GroupsOptions, lag};
 use crate::{
     ToolConsole, ToolError, ToolResult,
     table::{fixed, growing},
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The states a consumer group can be in, as Kafka's tool names them when it refuses others.
-const STATES: [&str; 7] = [
+pub(super) const STATES: [&str; 7] = [
     "Assigning",
     "Stable",
     "Empty",
@@ -21,7 +21,7 @@ const STATES: [&str; 7] = [
     "Reconciling",
 ];
 
-const TYPES: [&str; 2] = ["Consumer", "Classic"];
+pub(super) const TYPES: [&str; 2] = ["Consumer", "Classic"];
 
 pub(super) async fn run(
     options: &GroupsOptions,
@@ -32,6 +32,9 @@ pub(super) async fn run(
     let types = parse_names(options.kind.as_deref(), &TYPES, "types")?;
     let groups = client.list_groups(&states, &types).await?;
     let groups: Vec<ListedGroup> = groups.into_iter().filter(is_consumer_group).collect();
+    if options.lag {
+        return lag::list(&groups, options.kind.is_some(), client, console).await;
+    }
     let with_state = options.state.is_some();
     let with_type = options.kind.is_some();
     if !with_state && !with_type && !console.is_json() {
@@ -80,7 +83,7 @@ fn parse_names(list: Option<&str>, known: &[&str], what: &str) -> ToolResult<Vec
 }
 
 /// Returns a name as Kafka's tool spells it: a broker may write `classic` for `Classic`. An empty name is shown as `Unknown`.
-fn canonical(text: &str, known: &[&str]) -> String {
+pub(super) fn canonical(text: &str, known: &[&str]) -> String {
     let name = known.iter().find(|name| name.eq_ignore_ascii_case(text));
     match name {
         Some(name) => (*name).to_owned(),

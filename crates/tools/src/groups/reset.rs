@@ -10,12 +10,12 @@ use protocol::error::ErrorCode;
 use super::{
     GroupsOptions, csv, offsets_file,
     scope::{self, TopicScope},
-    selected_groups, time,
+    selected_groups,
 };
 use crate::{
-    ToolConsole, ToolError, ToolResult, not_together, refuse,
+    ToolConsole, ToolError, ToolResult, fail_if, not_together, refuse,
     table::{fixed, growing},
-    usage,
+    units, usage,
 };
 
 /// The options that say where the offsets are moved.
@@ -39,11 +39,11 @@ pub(crate) struct ResetOptions {
     /// Move by this number of records, backwards if negative
     #[arg(long, value_name = "count", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// Move to the first record from this time on
-    #[arg(long, value_name = "YYYY-MM-DDThh:mm:ss.sss")]
+    /// Move to the first record from this time on: 2026-11-21, 2026-11-21T14:30:00 or yesterday, in UTC unless a zone follows
+    #[arg(long, value_name = "time")]
     to_datetime: Option<String>,
-    /// Move to the first record that is not older than this
-    #[arg(long, value_name = "PnDTnHnMnS")]
+    /// Move to the first record that is not older than this: 90m, 2d or PT1H30M
+    #[arg(long, value_name = "duration")]
     by_duration: Option<String>,
 }
 
@@ -77,11 +77,11 @@ impl ResetPlan {
         topics: &[String],
         all: bool,
     ) -> ToolResult<ResetPlan> {
-        let datetime = options.to_datetime.as_deref().map(time::parse_datetime);
+        let now = clock::now();
+        let datetime = options.to_datetime.as_deref().map(|it| units::parse_time(it, now));
         let datetime = datetime.transpose().map_err(ToolError::Refused)?;
-        let span = options.by_duration.as_deref().map(time::parse_duration);
-        let span = span.transpose().map_err(ToolError::Refused)?;
-        let since = span.map(|span| clock::now().saturating_sub(span));
+        let since = options.by_duration.as_deref().map(|it| units::parse_age(it, now));
+        let since = since.transpose().map_err(ToolError::Refused)?;
         let goals = [
             ("to-offset", options.to_offset.map(ResetScenario::Offset)),
             ("to-datetime", datetime.map(ResetScenario::Time)),
@@ -120,7 +120,10 @@ pub(super) async fn run(
     let groups = selected_groups(options, client).await?;
     let file = plan.file(&groups, client).await?;
     let mut planned: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
+    let mut has_refusals = false;
+    let progress = console.progress("Resetting groups", Some(groups.len() as u64));
     for group in groups {
+        progress.advance(1);
         let state = match client.describe_group(&group).await {
             Ok(described) => described.state,
             // Offsets may be given to a group before it exists.
@@ -129,23 +132,50 @@ pub(super) async fn run(
             }
             Err(err) => return Err(err.into()),
         };
-        if !matches!(&*state, "Empty" | "Dead") {
-            console.paragraph(&format!(
-                "Error: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
-            ))?;
+        if !check_inactive(&group, &state, console)? {
+            has_refusals = true;
             continue;
         }
         let offsets = plan.offsets(&group, file.as_ref(), client, console).await?;
         let Some(offsets) = offsets else {
+            // A file need not have all groups of the cluster.
+            has_refusals |= !options.all_groups;
             continue;
         };
+        if state == "Dead" {
+            warn_of_new_group(&group, console);
+        }
         if options.execute {
             commit(&group, &offsets, client).await?;
         }
         planned.insert(group, offsets);
     }
+    drop(progress);
     let single = options.group.len() == 1 && !options.all_groups;
-    if options.export { export(&planned, single, console) } else { show(&planned, console) }
+    let printed =
+        if options.export { export(&planned, single, console) } else { show(&planned, console) };
+    fail_if(has_refusals).and(printed)
+}
+
+/// Returns whether a group in this state can be reset, and prints the error if it cannot.
+pub(crate) fn check_inactive(
+    group: &str,
+    state: &str,
+    console: &mut ToolConsole,
+) -> ToolResult<bool> {
+    let is_inactive = matches!(state, "Empty" | "Dead");
+    if !is_inactive {
+        console.notice_paragraph(&format!(
+            "Error: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
+        ))?;
+    }
+    Ok(is_inactive)
+}
+
+pub(crate) fn warn_of_new_group(group: &str, console: &mut ToolConsole) {
+    console.error(&format!(
+        "Warning: The group '{group}' is new. If you meant an existing group, check the name."
+    ));
 }
 
 /// The offsets of `--from-file`, by group.
@@ -178,7 +208,7 @@ impl ResetPlan {
         if let Some(wanted) = file.get(group) {
             return clamp(wanted, client, console).await.map(Some);
         }
-        console.paragraph(&format!("Error: No reset plan for group {group} found"))?;
+        console.notice_paragraph(&format!("Error: No reset plan for group {group} found"))?;
         Ok(None)
     }
 }
@@ -326,7 +356,7 @@ async fn by_time(
     let mut offsets = list_offsets(wanted, client).await?;
     let none = without_match(&offsets);
     for (topic, index) in none.keys() {
-        console.paragraph(&format!(
+        console.notice_paragraph(&format!(
             "Warn: Partition {index} from topic {topic} is empty. Falling back to latest known offset."
         ))?;
     }

@@ -14,7 +14,7 @@ use protocol::error::ErrorCode;
 
 use super::plan::{self, PartitionMove, PartitionReplica, ReplicaAssignment};
 use crate::{
-    ToolResult,
+    ToolConsole, ToolResult,
     configs::{self, ConfigResourceType},
     refuse,
 };
@@ -79,7 +79,8 @@ pub(super) async fn replicas(
     }
 }
 
-/// Returns the replicas of all partitions of those topics that exist, and the names of the other topics.
+/// Returns the replicas of all partitions of those topics that exist, and the names of the missing topics. Fails if a topic
+/// cannot be described for another reason, such as a missing ACL.
 pub(super) async fn describe(
     topics: &BTreeSet<String>,
     client: &mut Client,
@@ -92,9 +93,16 @@ pub(super) async fn describe(
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
     for topic in client.metadata(Some(&names)).await?.topics {
         let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
-        if topic.error_code != 0 {
-            missing.push(name);
-            continue;
+        match refused(topic.error_code, None) {
+            Ok(()) => (),
+            Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => {
+                missing.push(name);
+                continue;
+            }
+            Err(refusal) => {
+                let message = format!("Topic {name} cannot be described: {refusal}");
+                return refuse(BrokerError::new(refusal.code, message).with_exception());
+            }
         }
         for partition in topic.partitions {
             let replicas = partition.replica_nodes.iter().map(|id| id.0).collect();
@@ -224,6 +232,7 @@ pub(super) async fn throttle_moves(
     moves: &BTreeMap<TopicPartition, PartitionMove>,
     rate: i64,
     client: &mut Client,
+    console: &mut ToolConsole,
 ) -> ToolResult {
     let mut topics: BTreeMap<&str, Vec<(i32, &PartitionMove)>> = BTreeMap::new();
     for ((topic, index), it) in moves {
@@ -238,14 +247,14 @@ pub(super) async fn throttle_moves(
             (LEADER_REPLICAS, Some(replicas(|it| &it.from))),
             (FOLLOWER_REPLICAS, Some(replicas(|it| &it.to))),
         ];
-        alter(ConfigResourceType::Topic, topic, changes, client).await?;
+        alter(ConfigResourceType::Topic, topic, changes, client, console).await?;
     }
     let brokers: BTreeSet<i32> =
         moves.values().flat_map(|it| it.from.union(&it.to).copied()).collect();
     for broker in brokers {
         let rate = Some(rate.to_string());
         let changes = [(LEADER_RATE, rate.clone()), (FOLLOWER_RATE, rate)];
-        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
+        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client, console).await?;
     }
     Ok(())
 }
@@ -255,10 +264,11 @@ pub(super) async fn throttle_directory_moves(
     brokers: &BTreeSet<i32>,
     rate: i64,
     client: &mut Client,
+    console: &mut ToolConsole,
 ) -> ToolResult {
     for broker in brokers {
         let changes = [(DIRECTORIES_RATE, Some(rate.to_string()))];
-        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
+        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client, console).await?;
     }
     Ok(())
 }
@@ -266,10 +276,11 @@ pub(super) async fn throttle_directory_moves(
 pub(super) async fn clear_broker_throttles(
     brokers: &BTreeSet<i32>,
     client: &mut Client,
+    console: &mut ToolConsole,
 ) -> ToolResult {
     for broker in brokers {
         let changes = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE].map(|name| (name, None));
-        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client).await?;
+        alter(ConfigResourceType::Broker, &broker.to_string(), changes, client, console).await?;
     }
     Ok(())
 }
@@ -277,10 +288,11 @@ pub(super) async fn clear_broker_throttles(
 pub(super) async fn clear_topic_throttles(
     topics: &BTreeSet<String>,
     client: &mut Client,
+    console: &mut ToolConsole,
 ) -> ToolResult {
     for topic in topics {
         let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(|name| (name, None));
-        alter(ConfigResourceType::Topic, topic, changes, client).await?;
+        alter(ConfigResourceType::Topic, topic, changes, client, console).await?;
     }
     Ok(())
 }
@@ -291,6 +303,7 @@ async fn alter<const N: usize>(
     name: &str,
     changes: [(&str, Option<String>); N],
     client: &mut Client,
+    console: &mut ToolConsole,
 ) -> ToolResult {
     let changes = changes.map(|(key, value)| configs::change(key, value));
     let request = configs::alter_request(kind, name, changes.into());
@@ -299,7 +312,9 @@ async fn alter<const N: usize>(
         Ok(broker) if kind == ConfigResourceType::Broker => {
             match client.at(broker, 1, &request).await {
                 Err(err) if is_down(&err) => {
-                    eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
+                    console.error(&format!(
+                        "Warning: the throttles of broker {broker} are unchanged: {err}"
+                    ));
                     return Ok(());
                 }
                 response => response?,

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use client::{Client, EARLIEST, Error, LATEST, TopicPartition};
+use network::clock;
 use protocol::error::ErrorCode;
 
 use super::ShareGroupsOptions;
 use crate::{
     ToolConsole, ToolError, ToolResult,
-    groups::{reset, time},
+    groups::reset,
     not_together, refuse,
     table::{fixed, growing},
-    usage,
+    units, usage,
 };
 
 pub(super) async fn run(
@@ -31,7 +32,9 @@ pub(super) async fn run(
             return refuse(format!("Share group '{group}' is not empty."));
         }
         // A group may be given offsets before it exists.
-        Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => (),
+        Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => {
+            reset::warn_of_new_group(group, console);
+        }
         described => drop(described?),
     }
     let mut wanted: BTreeMap<TopicPartition, i64> = BTreeMap::new();
@@ -69,7 +72,7 @@ fn target_timestamp(options: &ShareGroupsOptions) -> ToolResult<i64> {
         ("to-latest", options.to_latest || options.to_earliest),
     )?;
     match datetime {
-        Some(text) => time::parse_datetime(text).map_err(ToolError::Refused),
+        Some(text) => units::parse_time(text, clock::now()).map_err(ToolError::Refused),
         None if options.to_earliest => Ok(EARLIEST),
         None if options.to_latest => Ok(LATEST),
         None => usage(

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::{Client, Error};
 use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 
-use crate::{ToolConsole, ToolResult, topics};
+use crate::{ToolConsole, ToolResult, fail_if, topics};
 
 /// The suffixes of internal topics' names. Other topics in the topology may belong to another application.
 const ENDINGS: [&str; 4] = [
@@ -34,7 +34,7 @@ pub(super) async fn topics_of(
     let (own, others): (Vec<String>, Vec<String>) =
         topology_topics(&group).into_iter().partition(|topic| is_own(topic, id));
     for topic in others {
-        console.paragraph(&format!(
+        console.notice_paragraph(&format!(
             "Error: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
         ))?;
     }
@@ -69,7 +69,7 @@ pub(super) async fn delete_all(
             "Deletion of associated internal topics of the streams groups ({done}) was successful."
         ))?;
     }
-    Ok(())
+    fail_if(!failures.is_empty())
 }
 
 /// Returns the topology's repartition and changelog topics, without its source topics.

@@ -6,7 +6,7 @@ use client::Client;
 
 use super::{StreamsGroupsOptions, internal, selected_groups};
 use crate::{
-    ToolConsole, ToolError, ToolResult,
+    ToolConsole, ToolError, ToolResult, fail_if,
     groups::{
         reset::{self, OffsetsByPartition, ResetPlan},
         scope::TopicScope,
@@ -46,14 +46,12 @@ pub(super) async fn run(
     let groups = selected_groups(options, client).await?;
     let file = plan.file(&groups, client).await?;
     let mut planned: BTreeMap<String, OffsetsByPartition> = BTreeMap::new();
+    let mut has_refusals = false;
     for id in groups {
         let group = client.describe_streams_group(&id).await;
         let group = group.map_err(|err| ToolError::Refused(err.with_exception()))?;
-        let state = &*group.group_state;
-        if !matches!(state, "Empty" | "Dead") {
-            console.paragraph(&format!(
-                "Error: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}."
-            ))?;
+        if !reset::check_inactive(&id, &group.group_state, console)? {
+            has_refusals = true;
             continue;
         }
         let committed = client.committed(&id).await?;
@@ -70,10 +68,12 @@ pub(super) async fn run(
         }
         let offsets = plan.offsets(&id, file.as_ref(), client, console).await?;
         let Some(offsets) = offsets else {
+            has_refusals |= !options.all_groups;
             continue;
         };
         if file.is_none() && !offsets.keys().all(|it| committed.contains_key(it)) {
-            console.paragraph(&format!(
+            has_refusals = true;
+            console.notice_paragraph(&format!(
                 "Error: One or more topics are not part of the group '{id}'."
             ))?;
             continue;
@@ -87,18 +87,24 @@ pub(super) async fn run(
             };
             if let Err(err) = topics::delete_named(&own, client).await {
                 let why = err.with_exception();
-                console.paragraph(&format!(
+                has_refusals = true;
+                console.notice_paragraph(&format!(
                     "Error: Deleting internal topics for group '{id}' failed due to {why}"
                 ))?;
             }
         }
         planned.insert(id, offsets);
     }
-    if options.export {
-        let single = options.group.len() == 1 && !options.all_groups;
-        return reset::export(&planned, single, console);
-    }
-    let columns =
-        [fixed("GROUP", 30), fixed("TOPIC", 30), fixed("PARTITION", 10), fixed("NEW-OFFSET", 0)];
-    console.table_paragraph(&columns, &reset::rows(&planned))
+    let printed = if options.export {
+        reset::export(&planned, options.group.len() == 1 && !options.all_groups, console)
+    } else {
+        let columns = [
+            fixed("GROUP", 30),
+            fixed("TOPIC", 30),
+            fixed("PARTITION", 10),
+            fixed("NEW-OFFSET", 0),
+        ];
+        console.table_paragraph(&columns, &reset::rows(&planned))
+    };
+    fail_if(has_refusals).and(printed)
 }

@@ -31,7 +31,7 @@ pub(super) struct FindHangingOptions {
     #[arg(long, value_name = "partition")]
     partition: Option<i32>,
     /// Pass over transactions that were written to within this time; the brokers' transaction.max.timeout.ms
-    #[arg(long, value_name = "minutes", default_value_t = 15)]
+    #[arg(long, value_name = "minutes", default_value_t = 15, value_parser = crate::units::parse_minutes::<u32>)]
     max_transaction_timeout: u32,
     #[command(flatten)]
     pub(super) json: JsonFlag,
