@@ -26,6 +26,7 @@
 
 mod builder;
 mod error;
+mod gap;
 mod header;
 mod scanner;
 

@@ -400,12 +400,10 @@ impl Partition {
 
     fn apply_settings(&self, role: &mut RoleGuard<'_>, settings: &PartitionSettings) {
         self.rules.store(Arc::new(settings.rules.clone()));
-        let is_mirrored = self.is_mirroring();
         let is_flushed_on_demand = self.log().settings().is_flushed_on_demand;
         self.log().set_settings(LogSettings {
-            is_mirrored,
             is_flushed_on_demand,
-            ..settings.log.clone()
+            ..self.mirror.phase().applied_to(&settings.log)
         });
         if settings.log.tiering.is_none() {
             self.tiered_end.confirm();

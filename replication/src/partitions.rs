@@ -574,6 +574,7 @@ mod tests {
                 source_topic_id: Uuid::from_u128(8),
                 started_at_ms: 0,
                 complete_at_ms: 0,
+                takeover_epoch: None,
                 state,
                 marks: BTreeMap::new(),
             };
@@ -593,8 +594,8 @@ mod tests {
         };
         let stopped = MirrorState::Stopped { leader_epoch: 2, partition_count: 2, at_ms: 0 };
         assert_eq!(apply(MirrorState::Mirroring, 0, 1), (true, false, 0));
-        assert_eq!(apply(stopped, 0, 2), (false, true, 1));
-        assert_eq!(apply(stopped, 1, 2), (false, true, 1), "a log that opens after the stop");
+        assert_eq!(apply(stopped, 0, 2), (false, true, 0));
+        assert_eq!(apply(stopped, 1, 2), (false, true, 0), "a log that opens after the stop");
         assert_eq!(apply(stopped, 2, 0), (false, true, 0), "a partition that is added after it");
     }
 

@@ -58,8 +58,11 @@ impl AbortedTxnCollector {
         header: &BatchHeader,
         bytes: impl FnOnce() -> Result<&'a [u8], Error>,
     ) -> Result<(), Error> {
-        let is_relevant =
-            if header.has_producer() { header.is_transactional() } else { header.is_control() };
+        let is_relevant = if header.has_producer() {
+            header.is_transactional()
+        } else {
+            header.is_control() || header.fills_gap()
+        };
         if !is_relevant {
             return Ok(());
         }
@@ -69,7 +72,8 @@ impl AbortedTxnCollector {
         } else {
             None
         };
-        let completed = self.producers.apply_batch(header, control, 0);
+        // A mirror's stop changes nothing here, because it ends its open transactions with markers.
+        let completed = self.producers.apply_batch(header, control, None, 0);
         self.found.extend(completed.filter(|txn| !txn.commit).map(AbortedTxn::from));
         Ok(())
     }

@@ -39,6 +39,8 @@ pub struct LogSettings {
     pub tiering: Option<Tiering>,
     /// The log only copies one of another cluster. No producer can retry here, so only those with an open transaction are remembered.
     pub is_mirrored: bool,
+    /// The leader epoch in which the log's mirror has stopped. The producers of earlier epochs belong to the source, and are forgotten.
+    pub mirror_stop_epoch: Option<i32>,
     /// Single appends have been flushed at their writers' request, so the log uses the journal like one with `flush.messages`.
     pub is_flushed_on_demand: bool,
 }
@@ -111,6 +113,7 @@ impl Default for LogSettings {
             producer_id_expiration_ms: DAY_MS,
             tiering: None,
             is_mirrored: false,
+            mirror_stop_epoch: None,
             is_flushed_on_demand: false,
         }
     }

@@ -261,7 +261,7 @@ pub struct ProducerTable {
     /// The producer id of each open transaction, by its first offset.
     ongoing: BTreeMap<i64, i64>,
     pub(crate) in_flight: InFlightState,
-    /// The leader epoch of the last data batch or reset, and the offset of the first of them that was applied in it.
+    /// The leader epoch of the last data batch, and the offset of the first one in that epoch. In a mirror's copy, markers count too.
     leader_epoch: i32,
     leader_epoch_start: i64,
 }
@@ -566,10 +566,6 @@ impl ProducerTable {
                 || producer.current_txn_first_offset.is_some()
         });
         self.ongoing.split_off(&offset);
-        // A seal that is still to be copied must not count. With producers the epoch stays, because a second seal would remove them.
-        if self.by_id.is_empty() && offset <= self.leader_epoch_start {
-            self.note_leader_epoch(0, 0);
-        }
         self
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! - Apache Kafka has no record for these. They are written as the configs of a topic that cannot exist, but the image keeps them apart
 //!   from its configs. No code that shows configs can therefore come upon a source's password.
-//! - A topic's entry outlives the topic and its mirror. An undelete brings back the id, and its leaders must still seal their logs.
+//! - A topic's entry outlives the topic and its mirror. An undelete brings back the id, and its replicas still need the stop's epoch.
 //! - A topic's state changes only together with the leader epochs of all its partitions.
 
 mod entries;
@@ -22,7 +22,7 @@ use crate::{ClusterImage, PersistentMap};
 /// Nodes that know mirrors register with this feature. Any other node would let clients write to a copy.
 pub const FEATURE: &str = "sordini.mirror";
 
-/// A source cluster, and the choice of its topics.
+/// A named connection to a source cluster, with the rules that select the topics to copy from it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mirror {
     pub name: String,
@@ -48,20 +48,23 @@ pub struct MirroredTopic {
     pub source_topic_id: Uuid,
     /// The time at which the mirror created the topic or took it over, in ms since the epoch.
     pub started_at_ms: i64,
-    /// The time from before which the topic needed no tombstone and no marker when the mirror started it. After a failback it is the time
-    /// of the failover.
+    /// When the mirror started the topic, it had every tombstone and marker that the source had written before this time. After a failback,
+    /// that is the time of the failover.
     pub complete_at_ms: i64,
+    /// The leader epoch in which an existing topic became a copy. State that names an earlier epoch dates from the topic's own life.
+    pub takeover_epoch: Option<i32>,
     pub state: MirrorState,
     /// The defects of the topic's partitions, by partition index.
     pub marks: BTreeMap<i32, CopyMark>,
 }
 
+/// Whether a mirror still copies a topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum MirrorState {
-    /// Only the mirror may take an offset.
+    /// Only the mirror may append to the topic.
     #[default]
     Mirroring,
-    /// The stop gave all partitions this leader epoch. Partitions from `partition_count` on were added later, and need no seal.
+    /// The stop gave all partitions this leader epoch. Partitions from `partition_count` on were added later, and have no copied batches.
     Stopped { leader_epoch: i32, partition_count: i32, at_ms: i64 },
 }
 
@@ -75,6 +78,7 @@ pub enum CopyMark {
     Incomplete,
 }
 
+/// The image's mirrors by name, and their topics by id.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MirrorTables {
     mirrors: PersistentMap<String, Arc<Mirror>>,
@@ -119,14 +123,11 @@ impl Mirror {
     /// Whether the mirror is to copy the source's topic of this name. The last rule that matches decides, so a stopped topic does not
     /// return after its deletion, until the operator starts it again.
     pub fn selects(&self, topic: &str) -> bool {
-        matches!(
-            self.rules.iter().rfind(|it| it.pattern().matches(topic)),
-            Some(MirrorRule::Start(_))
-        )
+        matches!(self.rules.iter().rfind(|it| it.applies_to(topic)), Some(MirrorRule::Start(_)))
     }
 
-    /// Returns the time from before which the copy needs no tombstone and no marker. A recovery point from before the copy's start says
-    /// nothing about it.
+    /// Returns a time such that the copy has every tombstone and marker that the source wrote before it. A recovery point from before the
+    /// copy's start says nothing about that copy.
     pub fn complete_at_ms(&self, topic: &MirroredTopic) -> i64 {
         self.recovery_point_ms
             .filter(|it| topic.started_at_ms < *it)
@@ -137,6 +138,14 @@ impl Mirror {
 impl MirroredTopic {
     pub fn is_mirroring(&self) -> bool {
         self.state == MirrorState::Mirroring
+    }
+
+    /// Returns the leader epoch that the mirror's stop began, or `None` while the topic is being copied.
+    pub fn stop_epoch(&self) -> Option<i32> {
+        match self.state {
+            MirrorState::Mirroring => None,
+            MirrorState::Stopped { leader_epoch, .. } => Some(leader_epoch),
+        }
     }
 }
 

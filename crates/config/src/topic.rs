@@ -74,6 +74,7 @@ impl Config {
                 tiering: tiering.filter(|_| self.tiering.is_some()),
                 // No key sets these. A partition takes them from its own state.
                 is_mirrored: false,
+                mirror_stop_epoch: None,
                 is_flushed_on_demand: false,
             },
             compression_type: topic.compression(),

@@ -2,7 +2,7 @@
 //!
 //! Each is the only kind of record in a control batch. Its key is a version (i16, 0) and a type
 //! (i16). Transaction markers may be in any log; the others are in `__cluster_metadata` and its
-//! snapshots, and carry their own version as their first field. A mirrored log also has resets of its producers: see `reset.rs`.
+//! snapshots, and carry their own version as their first field. `reset.rs` reads one more type, which sordini 0.5.0 has written.
 
 mod reset;
 

@@ -1,10 +1,11 @@
-//! A partition's place in a mirror.
+//! Whether a mirror copies a partition, has stopped copying it, or has never copied it.
 //!
-//! It changes only together with the leader epoch, under the partition's lock. A reader takes no lock.
+//! This phase changes only together with the leader epoch, under the partition's lock. A reader takes no lock.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::SeqCst};
 
 use cluster::{ClusterImage, mirrors::MirrorState};
+use storage::config::LogSettings;
 use uuid::Uuid;
 
 /// The value of `stop_epoch` unless the partition is stopped.
@@ -15,11 +16,10 @@ const NOT_STOPPED: i32 = -1;
 pub(crate) enum MirrorPhase {
     /// No mirror has ever copied the topic.
     Unmirrored,
+    /// Only the mirror may append to the log.
     Mirroring,
-    /// The stop began this leader epoch. It is 0 for a partition that was added afterwards, and needs no seal.
-    Stopped {
-        leader_epoch: i32,
-    },
+    /// The stop began this leader epoch. The epoch is 0 for a partition that was added afterwards, and so has no copied batches.
+    Stopped { leader_epoch: i32 },
 }
 
 impl MirrorPhase {
@@ -32,14 +32,30 @@ impl MirrorPhase {
             },
         }
     }
+
+    /// Returns `settings` with the two fields that tell a log about its mirror.
+    pub(super) fn applied_to(self, settings: &LogSettings) -> LogSettings {
+        LogSettings {
+            is_mirrored: self == Self::Mirroring,
+            mirror_stop_epoch: self.stop_epoch(),
+            ..settings.clone()
+        }
+    }
+
+    pub(super) fn stop_epoch(self) -> Option<i32> {
+        match self {
+            Self::Stopped { leader_epoch } => Some(leader_epoch),
+            Self::Unmirrored | Self::Mirroring => None,
+        }
+    }
 }
 
-/// The phase that a partition has applied last, and whether its log may lack the seal.
+/// The phase that a partition has applied last, and whether its log may lack the [seal](super::seal).
 #[derive(Debug)]
 pub(super) struct MirrorStatus {
     is_mirroring: AtomicBool,
     stop_epoch: AtomicI32,
-    /// This broker has not found the seal in its log since the leader epoch began. Only a leader looks for it.
+    /// This broker has not looked for copied open transactions since the leader epoch began. Only a leader looks for them.
     is_seal_due: AtomicBool,
 }
 
@@ -62,10 +78,7 @@ impl MirrorStatus {
 
     /// Begins a leader epoch in `phase`. The seal is due again, because a truncation may have taken it.
     pub(super) fn begin_epoch(&self, phase: MirrorPhase) {
-        let stop_epoch = match phase {
-            MirrorPhase::Stopped { leader_epoch } => leader_epoch,
-            MirrorPhase::Unmirrored | MirrorPhase::Mirroring => NOT_STOPPED,
-        };
+        let stop_epoch = phase.stop_epoch().unwrap_or(NOT_STOPPED);
         // The flag comes first, so that no reader sees a new stop as sealed.
         self.is_seal_due.store(0 < stop_epoch, SeqCst);
         self.stop_epoch.store(stop_epoch, SeqCst);
@@ -76,9 +89,8 @@ impl MirrorStatus {
         self.is_mirroring.load(SeqCst)
     }
 
-    /// Returns the stop's leader epoch if the log may lack its seal.
-    pub(super) fn due_seal(&self) -> Option<i32> {
-        self.is_seal_due.load(SeqCst).then(|| self.stop_epoch.load(SeqCst))
+    pub(super) fn is_seal_due(&self) -> bool {
+        self.is_seal_due.load(SeqCst)
     }
 
     pub(super) fn is_sealed(&self) -> bool {

@@ -1,21 +1,21 @@
-//! A partition that copies one of another cluster, and its seal when the mirror stops.
+//! The appends to a partition that copies a partition of another cluster, before and at its mirror's stop.
 //!
-//! - While it mirrors, only the mirror may take an offset. Clients' records and deletions are refused. The markers of this cluster's
+//! - Until the stop, only the mirror may append to the log. Clients' records and deletions are refused. The markers of this cluster's
 //!   coordinators are acknowledged and not appended, because a coordinator would retry them for ever.
 //! - The copied batches get this cluster's leader epoch, because elections, repairs and tiered storage know records by epoch and offset.
-//! - After the stop, each leader makes sure of the [seal](super::seal) when it begins to lead, and in any case before another append. A
-//!   power cut or an unclean election can take the seal that an earlier leader has written.
+//! - After the stop, each leader aborts the copied transactions that are still open. It writes this [seal](super::seal) when it begins to
+//!   lead, and in any case before another append. A power cut or an unclean election can take the seal that an earlier leader has written.
 
 use network::run_queue::may_block;
-use protocol::{batch::Batch, records::control::ProducerReset};
-use storage::{config::LogSettings, error::Error as StorageError};
+use protocol::batch::Batch;
+use storage::error::Error as StorageError;
 use tracing::{error, info};
 
 use super::{
     AppendedBatch, Error, MirrorPhase, Partition,
     readers::Event,
     role::RoleGuard,
-    seal::{GAP_OFFSETS_MAX, Seal},
+    seal::{AbortMarkers, GAP_OFFSETS_MAX},
 };
 
 /// The place at which a mirror's leader appends next. An append names the position for which its batches were fetched.
@@ -25,10 +25,15 @@ pub struct MirrorPosition {
     pub end_offset: i64,
 }
 
-/// Copying.
+/// The copying of the source's batches.
 impl Partition {
     pub fn is_mirroring(&self) -> bool {
         self.mirror.is_mirroring()
+    }
+
+    /// Whether a mirror copies this partition, or has copied it before its stop.
+    pub fn is_or_was_mirrored(&self) -> bool {
+        self.mirror.phase() != MirrorPhase::Unmirrored
     }
 
     /// Returns the position for the next fetch from the source. Takes no lock.
@@ -62,7 +67,7 @@ impl Partition {
     /// Fills the offsets up to `source_start`, which the source has deleted. The older records stay, and their open transactions are
     /// aborted. Waits for the disk.
     ///
-    /// A gap without room for the abort markers gets only a reset, which would make the older records look committed. The call therefore
+    /// A gap with fewer offsets than open transactions gets no markers, which would make the older records look committed. The call then
     /// returns `None` while this log has any, and fails with [`Error::ReplicationTimedOut`] until the whole ISR has deleted them.
     pub fn fill_mirror_gap(
         &self,
@@ -71,27 +76,28 @@ impl Partition {
         now: i64,
     ) -> Result<Option<AppendedBatch>, Error> {
         let mut role = self.lock_at(at)?;
+        let out_of_reach = || StorageError::InvalidRecord {
+            reason: "the source's start offset is not within reach of the copy's end",
+        };
         if !(1..=GAP_OFFSETS_MAX).contains(&source_start.saturating_sub(at.end_offset)) {
-            let reason = "the source's start offset is not within reach of the copy's end";
-            return Err(StorageError::InvalidRecord { reason }.into());
+            return Err(out_of_reach().into());
         }
         let gap = at.end_offset..source_start;
         let log = self.log();
-        // With a later timestamp, a lookup by time would find the gap in the place of the records after it.
-        let timestamp = log.offset_of_max_timestamp()?.map_or(-1, |newest| newest.timestamp);
-        let mut seal = Seal::new(log.producers(now)?);
-        if !seal.fits(&gap) {
+        let mut aborts = AbortMarkers::new(log.producers(now)?);
+        if !aborts.fit_into(&gap) {
             if log.start_offset() < at.end_offset {
                 return Ok(None);
             }
             self.check_isr_starts_at(&role, at.end_offset)?;
-            seal = Seal::default();
+            aborts = AbortMarkers::default();
         }
-        self.append_at_own_offsets(&mut role, &seal.filling(gap, timestamp), now).map(Some)
+        let batches = aborts.fill(gap).ok_or_else(out_of_reach)?;
+        self.append_at_own_offsets(&mut role, &batches, now).map(Some)
     }
 
-    /// Returns the log's last batch, which the source must have too. That includes the seal of an earlier stop. Returns `None` if the batch
-    /// is not on this disk, or if it only fills a gap. Waits for the disk.
+    /// Returns the log's last batch, for the comparison with the source. Returns `None` if the batch is not on this disk, or if it only
+    /// fills a gap. Waits for the disk.
     pub fn last_mirrored_batch(&self) -> Result<Option<Batch>, Error> {
         self.check_leader()?;
         let log = self.log();
@@ -107,7 +113,7 @@ impl Partition {
             StorageError::Corrupt { path: log.dir(), position: 0, reason }
         };
         let last = Batch::split(slice.read()?).map_err(damaged)?.pop();
-        Ok(last.filter(|batch| ProducerReset::of(batch) != Some(ProducerReset::Gap)))
+        Ok(last.filter(|batch| !batch.header().fills_gap()))
     }
 
     /// Deletes a copy's records before `offset`, but none above the high watermark. Returns the log start offset.
@@ -165,16 +171,13 @@ impl Partition {
     }
 }
 
-/// The stop.
+/// The changes of the phase, and their effects on other appends.
 impl Partition {
-    /// Returns whether the mirror has stopped, and the log has its seal or needs none. Only the leader knows that.
+    /// Returns whether the mirror has stopped, and no copied transaction is open any more. Only the leader knows that.
     pub fn is_sealed(&self) -> bool {
         self.mirror.is_sealed()
     }
-}
 
-/// The changes of the phase, and its effects on other appends.
-impl Partition {
     /// Gives a partition that has just been opened its phase. The call must precede the first request.
     pub(crate) fn open_in_mirror_phase(&self, phase: MirrorPhase, now: i64) {
         self.apply_mirror_phase(&self.role.lock(), phase);
@@ -185,11 +188,10 @@ impl Partition {
         self.mirror.begin_epoch(phase);
         let log = self.log();
         let settings = log.settings();
-        if settings.is_mirrored != self.is_mirroring() {
-            log.set_settings(LogSettings {
-                is_mirrored: self.is_mirroring(),
-                ..(*settings).clone()
-            });
+        if settings.is_mirrored != self.is_mirroring()
+            || settings.mirror_stop_epoch != phase.stop_epoch()
+        {
+            log.set_settings(phase.applied_to(&settings));
         }
     }
 
@@ -220,7 +222,7 @@ impl Partition {
 
     /// Writes the seal if it is due and this broker serves as the leader. The caller does not hold the partition's lock.
     pub(super) fn seal_unless_sealed(&self, now: i64) {
-        if self.mirror.due_seal().is_some()
+        if self.mirror.is_seal_due()
             && let Ok(mut role) = self.lock()
         {
             self.seal_as_leader(&mut role, now);
@@ -241,13 +243,16 @@ impl Partition {
     }
 
     fn write_due_seal(&self, role: &mut RoleGuard<'_>, now: i64) -> Result<(), Error> {
-        let Some(stop_epoch) = self.mirror.due_seal() else { return Ok(()) };
+        if !self.mirror.is_seal_due() {
+            return Ok(());
+        }
         let log = self.log();
-        if !may_block(|| log.is_sealed_since(stop_epoch, now))? {
-            let seal = Seal::new(log.producers(now)?);
-            let offset = log.end_offset();
-            self.append_at_own_offsets(role, &seal.at(offset, now), now)?;
-            info!(partition = %self.name, offset, aborted_transactions = seal.abort_count(), "the mirror has stopped: sealed the copy");
+        let offset = log.end_offset();
+        let open = may_block(|| log.copied_open_transactions(now))?;
+        let markers = AbortMarkers::new(open).batches(offset);
+        if !markers.is_empty() {
+            self.append_at_own_offsets(role, &markers, now)?;
+            info!(partition = %self.name, offset, count = markers.len(), "the mirror has stopped: aborted the copy's open transactions");
         }
         self.mirror.note_sealed();
         Ok(())

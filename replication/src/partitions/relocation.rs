@@ -354,8 +354,10 @@ fn copy_chunk(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
         Err(err) => Err(err),
         Ok(batches) if batches.is_empty() => Ok(false),
         Ok(batches) => {
-            // A mirror may have stopped before these batches were written. The copy must then remember their producers.
-            if copy.settings().is_mirrored != original.settings().is_mirrored {
+            // A mirror may have stopped before these batches were written. The copy must then treat their producers as the original does.
+            let mirror_of =
+                |log: &Log| (log.settings().is_mirrored, log.settings().mirror_stop_epoch);
+            if mirror_of(copy) != mirror_of(original) {
                 copy.set_settings((*original.settings()).clone());
             }
             if copy.needs_backlog(&batches, end, now) {

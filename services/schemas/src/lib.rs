@@ -99,6 +99,8 @@ pub struct RegistrySnapshot {
     /// The id of the registry's topic, or nil while it does not exist.
     topic_id: Uuid,
     next_offset: i64,
+    /// The leader epoch of the last stop of the topic's mirror for which the state has skipped ids.
+    skipped_for_stop_epoch: Option<i32>,
 }
 
 /// A request with its authenticated client.

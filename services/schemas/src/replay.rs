@@ -8,7 +8,7 @@ use std::{
 use coordinator::batches::DECOMPRESSED_MAX;
 use host::{leader, leader::LeaderClient, replay::ReplayedState};
 use network::task;
-use protocol::{batch::Batch, error::ErrorCode, records::control::ProducerReset};
+use protocol::{batch::Batch, error::ErrorCode};
 use registry::state::ReplayOutcome;
 use replication::partition::ReadSource;
 use tokio::time::{sleep, timeout_at};
@@ -137,10 +137,12 @@ impl SchemaRegistry {
     /// Replays the batches into a new snapshot, and returns the next offset.
     async fn replay(&self, batches: Vec<Batch>) -> Result<i64, ErrorCode> {
         let snapshot = self.snapshot.load_full();
+        let stop_epoch = self.mirror_stop_epoch(snapshot.topic_id);
         let replayed = task::spawn_blocking(move || {
             let mut snapshot = RegistrySnapshot::clone(&snapshot);
             let mut skipped = Vec::new();
             for batch in &batches {
+                snapshot.skip_ids_once(stop_epoch.filter(|it| *it <= batch.header().leader_epoch));
                 snapshot.replay(batch, &mut skipped);
             }
             (snapshot, skipped)
@@ -152,6 +154,11 @@ impl SchemaRegistry {
             }
         }
         Ok(self.publish(snapshot).next_offset)
+    }
+
+    /// Returns the leader epoch in which a mirror has stopped copying the registry's topic.
+    pub(super) fn mirror_stop_epoch(&self, topic_id: Uuid) -> Option<i32> {
+        self.host.image().mirrored_topic(topic_id)?.stop_epoch()
     }
 
     fn start_over(&self, topic_id: Uuid) {
@@ -203,15 +210,21 @@ impl ReplayedState for SchemaRegistry {
 }
 
 impl RegistrySnapshot {
+    /// Skips the ids that the source may have used, unless the state has done so for this stop of the mirror. A replay calls it before the
+    /// first batch of the stop's epoch, and the leader before it decides on that batch, so both skip the same ids.
+    pub(super) fn skip_ids_once(&mut self, stop_epoch: Option<i32>) {
+        if self.skipped_for_stop_epoch < stop_epoch {
+            self.skipped_for_stop_epoch = stop_epoch;
+            self.state.skip_ids();
+        }
+    }
+
     /// Adds the offset and the fault of each record that has no effect to `skipped`.
     fn replay(&mut self, batch: &Batch, skipped: &mut Vec<(i64, String)>) {
         let header = batch.header();
         let next = self.next_offset;
         self.next_offset = next.max(header.last_offset() + 1);
         if header.is_control() {
-            if next <= header.base_offset && ProducerReset::of(batch) == Some(ProducerReset::Seal) {
-                self.state.skip_ids();
-            }
             return;
         }
         // Clients can write to this topic, so a batch may decompress to more than this process has memory for.

@@ -113,20 +113,20 @@ impl SchemaRegistry {
         let partition = leader.local()?;
         let partition = partition.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let _turn = self.writing.acquire().await;
-        if let Some(copy) = self.host.image().mirrored_topic(leader.topic_id) {
-            if copy.is_mirroring() {
-                let why = format!(
-                    "Mirror '{}' copies the schemas from another cluster, so they can only be read here.",
-                    copy.mirror
-                );
-                return Ok(rest::Error::new(NOT_PERMITTED, why).response());
-            }
-            // The decision must rest on a state that has replayed the seal, and so has skipped the ids that the source may have used.
-            if !partition.is_sealed() {
-                return Err(ErrorCode::OffsetNotAvailable.into());
-            }
+        if let Some(copy) = self.host.image().mirrored_topic(leader.topic_id)
+            && copy.is_mirroring()
+        {
+            let why = format!(
+                "Mirror '{}' copies the schemas from another cluster, so they can only be read here.",
+                copy.mirror
+            );
+            return Ok(rest::Error::new(NOT_PERMITTED, why).response());
         }
-        let snapshot = self.read_from(leader).await?;
+        let mut snapshot = self.read_from(leader).await?;
+        let stop_epoch = self.mirror_stop_epoch(leader.topic_id);
+        if snapshot.skipped_for_stop_epoch < stop_epoch {
+            Arc::make_mut(&mut snapshot).skip_ids_once(stop_epoch);
+        }
         // An earlier append, whose request has timed out, may still commit.
         if snapshot.next_offset != partition.log().end_offset() {
             return Err(ErrorCode::OffsetNotAvailable.into());

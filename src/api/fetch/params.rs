@@ -33,6 +33,9 @@ pub(super) struct FetchParams {
     pub(super) repair_end_offset: Option<i64>,
     /// The sender is a consumer, which has no use for the batches that compaction has emptied.
     pub(super) skips_empty_batches: bool,
+    /// The request has a version that kafka-go or rskafka may send. After a response of only an empty batch, kafka-go goes back to offset
+    /// 1, and rskafka repeats its request without a pause.
+    pub(super) may_misread_empty_batch: bool,
     /// The replicas that may serve the request.
     pub(super) source: ReadSource,
     /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
@@ -41,6 +44,9 @@ pub(super) struct FetchParams {
     /// The time at which the request arrived, in ms since the Unix epoch.
     pub(super) now_ms: i64,
 }
+
+/// The latest version of Fetch that the `Reader` of kafka-go 0.4.51 sends.
+const KAFKA_GO_VERSION_MAX: i16 = 10;
 
 impl FetchParams {
     pub(super) fn new(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Self {
@@ -65,6 +71,7 @@ impl FetchParams {
             skips_empty_batches: follower.is_none()
                 && !is_repair
                 && !req.unknown_tagged_fields.contains_key(&tagged_field::EMPTY_BATCHES),
+            may_misread_empty_batch: ctx.version <= KAFKA_GO_VERSION_MAX,
             min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
             max_bytes,
             isolation: match req.isolation_level {

@@ -368,6 +368,10 @@ fn read_local(
             Some(next) if next < read.end_offset => {
                 read = partition.read(next, max_bytes, min_one_batch, reader, now_ms)?;
             }
+            // A mirror's copy can end with a gap. The consumer then waits before the gap, until a record follows it.
+            Some(_) if params.may_misread_empty_batch && partition.is_or_was_mirrored() => {
+                read.slice = None;
+            }
             _ => break,
         }
     }

@@ -81,6 +81,10 @@ pub(crate) fn filter(
     counts: &mut RecordCounts,
 ) -> Result<FilteredBatch, BatchError> {
     let header = batch.header();
+    // A replay needs a mirror's gap filler, which ends the transactions that had no room for a marker.
+    if header.fills_gap() {
+        return Ok(FilteredBatch::All);
+    }
     let past_horizon = expiry.is_past_horizon(header);
     // A marker outlives the last record of its transaction until its delete horizon.
     let drops_all = status.is_obsolete && (!header.is_control() || past_horizon);

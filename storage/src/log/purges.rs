@@ -88,9 +88,9 @@ pub fn first_gap(mut start: i64, batches: &[Batch]) -> Option<i64> {
     None
 }
 
-/// Whether compaction has removed records from the batch. A control batch has only one, even if it spans a gap in a mirrored log.
+/// Whether compaction has removed records from the batch. A mirror's gap filler has never had any.
 pub(super) fn has_lost_records(header: &BatchHeader) -> bool {
-    header.record_count <= if header.is_control() { 0 } else { header.last_offset_delta }
+    header.record_count <= header.last_offset_delta && !header.fills_gap()
 }
 
 impl MarksFile {

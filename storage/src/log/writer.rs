@@ -164,10 +164,10 @@ impl<'a> LogWriter<'a> {
         let mut has_reset = false;
         for (header, control) in batches {
             if header.has_producer() {
-                self.apply_to_producers(header, *control, now)?;
+                self.apply_to_producers(header, *control, settings, now)?;
             } else if control.is_some() {
-                let producers = self.producers(now)?;
-                producers.apply_batch(header, *control, now);
+                let producers = self.load_producers(now)?;
+                producers.apply_batch(header, *control, settings.mirror_stop_epoch, now);
                 log.producer_summary.note_loaded(producers);
                 has_reset = true;
             }
@@ -194,7 +194,7 @@ impl<'a> LogWriter<'a> {
         self.state.active.segment.note_written(start..end, settings);
         log.unflushed.add(&log.folder.volume, end - start);
         self.state.snapshots.note_append(end - start, batches.len());
-        // Apache Kafka ignores a reset, so it must never have to replay one.
+        // Apache Kafka keeps its producers at a gap filler, so it must never have to replay one.
         if has_reset || self.state.snapshots.is_due() {
             // The producer state is loaded for the snapshot. Even a log without producers needs one, or the next load would scan the log.
             self.producers(now)?;
@@ -238,13 +238,15 @@ impl<'a> LogWriter<'a> {
         &mut self,
         header: &BatchHeader,
         control: Option<ProducerControl>,
+        settings: &LogSettings,
         now: i64,
     ) -> Result<(), Error> {
         let summary = &self.log.producer_summary;
         let backlog = self.state.producers.backlog();
         let last_seen = backlog.and_then(|backlog| backlog.last_seen(header)).unwrap_or(now);
-        let producers = self.producers(now)?;
-        let completed = producers.apply_batch(header, control, last_seen);
+        let producers = self.load_producers(now)?;
+        let completed =
+            producers.apply_batch(header, control, settings.mirror_stop_epoch, last_seen);
         producer_state::assert_applied(producers, header, control.is_some());
         let oldest_open = producers.oldest_ongoing();
         summary.note_producer_count(producers);
@@ -411,8 +413,19 @@ impl<'a> LogWriter<'a> {
         Ok(true)
     }
 
-    /// Returns the producer state. The first call loads it from the last snapshot and the batches after that.
+    /// Returns the producer state, without the producers that a stopped mirror has copied.
     pub(super) fn producers(&mut self, now: i64) -> Result<&mut ProducerTable, Error> {
+        let log = self.log;
+        let producers = self.load_producers(now)?;
+        let stop_epoch = log.settings.read().mirror_stop_epoch;
+        if stop_epoch.is_some_and(|epoch| producers.forget_copied_producers(epoch)) {
+            log.producer_summary.note_producer_count(producers);
+        }
+        Ok(producers)
+    }
+
+    /// Returns the producer state. The first call loads it from the last snapshot and the batches after that.
+    fn load_producers(&mut self, now: i64) -> Result<&mut ProducerTable, Error> {
         let log = self.log;
         let WriterState { producers, snapshots, .. } = &mut *self.state;
         producers.get_or_load(&log.producer_summary, || snapshots.load(log, log.end_offset(), now))

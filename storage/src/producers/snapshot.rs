@@ -9,7 +9,7 @@
 //!
 //! Apache Kafka's part has only each producer's last batch, and not the time of its append. The trailer completes the state. Apache Kafka
 //! and earlier releases include it in the CRC, and read no further than their own part. A state without producers has the
-//! trailer too, because its leader epoch tells whether a mirrored log is sealed.
+//! trailer too, because its leader epoch tells whether a mirror's copy has had producers of its own.
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerTable};
 

@@ -57,7 +57,7 @@ pub(crate) fn load_producers(
             break;
         }
         // The index is synced here, because the segment may lie below the recovery point, where no later flush reaches.
-        let created = replay(segment, from..end_offset, &mut producers, now)?;
+        let created = replay(segment, from..end_offset, &mut producers, settings, now)?;
         segment.sync_aborted()?;
         if created {
             folder.sync_dir()?;
@@ -73,6 +73,7 @@ fn replay(
     segment: &Segment,
     offsets: Range<i64>,
     producers: &mut ProducerTable,
+    settings: &LogSettings,
     now: i64,
 ) -> Result<bool, Error> {
     let size = segment.size();
@@ -120,7 +121,7 @@ fn replay(
             } else {
                 None
             };
-            let completed = producers.apply_batch(&header, control, now);
+            let completed = producers.apply_batch(&header, control, settings.mirror_stop_epoch, now);
             if let Some(completed) = completed
                 && !completed.commit
             {

@@ -1,4 +1,4 @@
-//! A log that copies one of another cluster: its gaps, its resets, and the seal after which this cluster's producers write.
+//! A log that copies one of another cluster: its gaps, and the stop after which this cluster's producers write.
 
 use std::{path::Path, sync::Arc};
 
@@ -26,7 +26,7 @@ const PRODUCER: i64 = 7;
 const MIRROR_EPOCH: i32 = 2;
 const STOP_EPOCH: i32 = 3;
 
-/// Something that happens to a log after its seal.
+/// Something that happens to a log after its mirror's stop.
 type Event = fn(Node) -> Node;
 
 const EVENTS: [(&str, Event); 9] = [
@@ -42,65 +42,84 @@ const EVENTS: [(&str, Event); 9] = [
 ];
 
 #[test]
-fn a_seal_outlives_any_three_events_and_a_copied_producer_none() {
-    for story in 0..EVENTS.len().pow(3) {
-        let events = [0, 1, 2].map(|at| EVENTS[story / EVENTS.len().pow(at) % EVENTS.len()]);
-        let node = Node::new(story as u64, compacted()).with_copied_producer().seal();
+fn no_copied_producer_returns_after_any_three_events() {
+    for (story, events) in stories() {
+        let node = Node::new(story, compacted()).with_copied_producer().stop();
+        let Node { log, .. } = &events.iter().fold(node, |node, (_, event)| event(node));
+        assert!(!is_dropped_as_a_retry(log), "{:?}", events.map(|(name, _)| name));
+    }
+}
+
+/// This cluster's producer has written after the stop, so a replay meets the producers of both clusters.
+#[test]
+fn an_own_producer_outlives_any_three_events_and_a_copied_one_none() {
+    let own = idempotent(PRODUCER + 2, 0, 0, 1);
+    for (story, events) in stories() {
+        let node = Node::new(story, compacted()).with_copied_producer().stop();
+        node.log.append(&own, STOP_EPOCH, NOW).unwrap();
         let Node { log, .. } = &events.iter().fold(node, |node, (_, event)| event(node));
         let names = events.map(|(name, _)| name);
-        assert!(log.is_sealed_since(STOP_EPOCH, NOW).unwrap(), "{names:?}");
-        assert!(!log.is_sealed_since(STOP_EPOCH + 1, NOW).unwrap(), "{names:?}");
+        assert!(log.append(&own, STOP_EPOCH, NOW).unwrap().duplicate.is_some(), "{names:?}");
         assert!(!is_dropped_as_a_retry(log), "{names:?}");
     }
 }
 
-/// This is the harm that the reset prevents.
+/// This is the harm that the stop's epoch prevents.
 #[test]
-fn without_a_reset_a_producer_with_a_copied_id_loses_its_first_batch() {
-    let Node { log, .. } = &Node::new(0, small()).with_copied_producer();
-    assert!(!log.is_sealed_since(STOP_EPOCH, NOW).unwrap());
+fn without_the_stop_a_producer_with_a_copied_id_loses_its_first_batch() {
+    assert!(is_dropped_as_a_retry(&Node::new(0, small()).with_copied_producer().log));
+}
+
+#[test]
+fn a_truncation_of_all_own_batches_brings_no_copied_producer_back() {
+    let node = Node::new(0, small()).with_copied_producer().roll_copy().stop();
+    let end_offset = node.log.end_offset();
+    assert!(!is_dropped_as_a_retry(&node.log));
+    node.log.truncate(end_offset, NOW).unwrap();
+    assert!(!is_dropped_as_a_retry(&node.log));
+    assert!(is_dropped_as_a_retry(&node.kill().log), "the own producer's retry is recognised");
+}
+
+/// The marker has a later epoch and coordinator than this cluster's producer of that id, which it would fence.
+#[test]
+fn only_copied_transactions_are_to_be_aborted_and_their_markers_leave_no_producer() {
+    let node = Node::new(0, small());
+    node.log.append_mirrored(&[transactional(PRODUCER, 0, 1)], MIRROR_EPOCH, NOW).unwrap();
+    let node = node.stop();
+    let open_count = |node: &Node| node.log.copied_open_transactions(NOW).unwrap().len();
+    assert_eq!(open_count(&node), 1);
+    let abort = consecutive(1, &[marker(PRODUCER, 5, 9, false)]);
+    node.log.append_mirrored(&abort, STOP_EPOCH, NOW).unwrap();
+    let node = node.kill();
+    assert_eq!(open_count(&node), 0);
+    node.log.append(&transactional(PRODUCER, 0, 1), STOP_EPOCH, NOW).unwrap();
+    let node = node.kill().replicate();
+    assert_eq!(open_count(&node), 0);
+    assert_eq!(node.log.last_stable_offset(3, NOW).unwrap(), 2);
+    assert_eq!(node.log.producers(NOW).unwrap()[0].1.coordinator_epoch, -1);
+}
+
+#[test]
+fn a_log_that_0_5_0_has_sealed_opens_and_keeps_its_own_producers() {
+    let node = Node::new(0, small()).with_copied_producer();
+    let resets = [ProducerReset::Gap.batch(1, 8, NOW), ProducerReset::Seal.batch(10, 0, NOW)];
+    node.log.append_mirrored(&resets[..1], MIRROR_EPOCH, NOW).unwrap();
+    node.log.append_mirrored(&resets[1..], STOP_EPOCH, NOW).unwrap();
+    assert!(!is_dropped_as_a_retry(&node.log));
+    let Node { log, .. } = &node.stop().cut_power();
     assert!(is_dropped_as_a_retry(log));
+    assert_eq!((log.end_offset(), first_gap(0, &batches_from(log, 0))), (12, None));
+    assert_intact(log);
 }
 
+/// Apache Kafka keeps its producers at a filler, and begins its replay with the newest snapshot.
 #[test]
-fn a_log_that_has_lost_its_reset_is_not_sealed() {
-    let node = Node::new(0, small()).with_copied_producer().seal();
-    node.log.truncate(1, NOW).unwrap();
-    assert!(!node.log.is_sealed_since(STOP_EPOCH, NOW).unwrap());
-    assert!(!node.kill().log.is_sealed_since(STOP_EPOCH, NOW).unwrap());
-
-    let is_kept_by_power_cut = |seed| {
-        let node = Node::new(seed, small()).with_copied_producer();
-        node.log.flush().unwrap();
-        let Node { log, .. } = &node.seal().reopen(FaultyDisk::lose_power);
-        let is_sealed = log.is_sealed_since(STOP_EPOCH, NOW).unwrap();
-        assert_eq!(is_sealed, log.end_offset() == 2, "seed {seed}");
-        assert_eq!(is_dropped_as_a_retry(log), !is_sealed, "seed {seed}");
-        is_sealed
-    };
-    let kept_count = (0..60).filter(|seed| is_kept_by_power_cut(*seed)).count();
-    assert!((1..60).contains(&kept_count), "{kept_count}");
-}
-
-#[test]
-fn a_replica_that_begins_before_the_reset_does_not_inherit_the_seal() {
-    let leader = Node::new(0, small()).with_copied_producer().seal();
-    let Node { log, .. } = &Node::new(1, small());
-    log.truncate_fully_with_producers(1, leader.log.clone_producer_table(NOW).unwrap(), NOW)
-        .unwrap();
-    assert!(!log.is_sealed_since(STOP_EPOCH, NOW).unwrap());
-    log.append_assigned(&batches_from(&leader.log, 1), NOW).unwrap();
-    assert!(log.is_sealed_since(STOP_EPOCH, NOW).unwrap());
-}
-
-/// Apache Kafka ignores the batch, and begins with the newest snapshot.
-#[test]
-fn a_reset_is_followed_by_a_snapshot_without_producers() {
+fn a_gap_filler_is_followed_by_a_snapshot_without_producers() {
     let dir = tempfile::tempdir().unwrap();
     let directory = crate::common::directory(dir.path());
     let log = directory.load_log("t-0", small(), NOW).unwrap();
-    let batches = [idempotent(PRODUCER, 0, 0, 1), ProducerReset::Seal.batch(1, 0, NOW)];
-    log.append_mirrored(&batches, STOP_EPOCH, NOW).unwrap();
+    let batches = [idempotent(PRODUCER, 0, 0, 1), filler(1, 0)];
+    log.append_mirrored(&batches, MIRROR_EPOCH, NOW).unwrap();
     let snapshot = std::fs::read(log.dir().join("00000000000000000002.snapshot")).unwrap();
     assert!(ProducerTable::decode(&snapshot).unwrap().is_empty());
 }
@@ -150,17 +169,17 @@ fn a_power_cut_takes_no_flushed_record_behind_a_gap() {
 }
 
 #[test]
-fn resets_that_span_a_gap_are_ordinary_batches_to_readers_and_to_recovery() {
+fn gap_fillers_are_ordinary_batches_to_readers_and_to_recovery() {
     const SPAN: i64 = 1 << 30;
     let node = Node::new(0, mirrored(small()));
     let mut batches = vec![records(0, 1)];
-    batches.extend((0..5).map(|at| ProducerReset::Gap.batch(1 + at * SPAN, (1 << 30) - 1, NOW)));
+    batches.extend((0..5).map(|at| filler(1 + at * SPAN, (1 << 30) - 1)));
     batches.push(records(1 + 5 * SPAN, 1));
     assert_eq!(first_gap(0, &batches), None);
     node.log.append_mirrored(&batches, MIRROR_EPOCH, NOW).unwrap();
     let Node { log, .. } = &node.cut_power().kill().restart();
     assert_eq!(log.end_offset(), 2 + 5 * SPAN);
-    assert_eq!(offsets(log, 3 * SPAN + 17), [4 * SPAN, 5 * SPAN, 5 * SPAN + 1]);
+    assert_eq!(offsets(log, 3 * SPAN + 17), [5 * SPAN + 1]);
     assert_intact(log);
 }
 
@@ -179,11 +198,11 @@ fn a_mirrored_log_remembers_only_open_transactions() {
     assert_eq!(log.last_stable_offset(4, NOW).unwrap(), 2);
 }
 
-/// The first transaction has no marker, as when its records were deleted to make room for a reset.
+/// The first transaction has no marker, as when a gap was too short for one.
 #[test]
-fn a_transaction_after_a_reset_does_not_continue_one_of_the_same_producer_id() {
+fn a_transaction_after_a_gap_does_not_continue_one_of_the_same_producer_id() {
     let node = Node::new(0, small());
-    let batches = [transactional(PRODUCER, 0, 1), ProducerReset::Gap.batch(0, 0, NOW)];
+    let batches = [transactional(PRODUCER, 0, 1), filler(0, 0)];
     node.log.append_mirrored(&consecutive(0, &batches), MIRROR_EPOCH, NOW).unwrap();
     assert_eq!(node.log.last_stable_offset(2, NOW).unwrap(), 2);
     let batches = [transactional(PRODUCER, 0, 1), marker(PRODUCER, 0, 0, false)];
@@ -197,17 +216,12 @@ fn a_transaction_after_a_reset_does_not_continue_one_of_the_same_producer_id() {
     );
 }
 
-/// The schema registry skips ids whenever it replays the reset.
 #[test]
-fn compaction_never_removes_a_reset() {
-    let settings = LogSettings { delete_retention_ms: 0, ..compacted() };
-    let node = Node::new(0, settings).with_copied_producer().seal();
-    let Node { log, .. } = &node.roll().compact().roll().compact().roll().compact();
-    let first = &batches_from(log, 0)[0];
-    assert_eq!(
-        (first.header().base_offset, ProducerReset::of(first)),
-        (1, Some(ProducerReset::Seal))
-    );
+fn compaction_never_removes_a_gap_filler() {
+    let node = Node::new(0, LogSettings { delete_retention_ms: 0, ..compacted() });
+    node.log.append_mirrored(&[filler(0, 9)], MIRROR_EPOCH, NOW).unwrap();
+    let Node { log, .. } = &node.roll().compact().roll().compact();
+    assert!(batches_from(log, 0)[0].header().fills_gap());
 }
 
 #[test]
@@ -221,6 +235,17 @@ fn batches_of_a_faulty_source_are_refused_and_the_log_goes_on() {
     keyless.push(NOW, None, None, &[]);
     assert!(matches!(append(keyless.build().unwrap()), Err(Error::InvalidRecord { .. })));
     assert_eq!(append(records(11, 1)).unwrap().base_offset, 10);
+}
+
+/// Returns each sequence of three events, with a seed for its disk.
+fn stories() -> impl Iterator<Item = (u64, [(&'static str, Event); 3])> {
+    (0..EVENTS.len().pow(3)).map(|story| {
+        (story as u64, [0, 1, 2].map(|at| EVENTS[story / EVENTS.len().pow(at) % EVENTS.len()]))
+    })
+}
+
+fn filler(base_offset: i64, last_offset_delta: i32) -> Batch {
+    Batch::gap_filler(base_offset, last_offset_delta).unwrap()
 }
 
 fn compacted() -> LogSettings {
@@ -294,9 +319,18 @@ impl Node {
         self
     }
 
-    fn seal(self) -> Self {
-        let reset = ProducerReset::Seal.batch(self.log.end_offset(), 0, NOW);
-        self.log.append_mirrored(&[reset], STOP_EPOCH, NOW).unwrap();
+    /// Copies batches until a new segment begins, whose snapshot has the copied producer.
+    fn roll_copy(self) -> Self {
+        while self.log.segment_count() == 1 {
+            let batch = records(self.log.end_offset(), 20);
+            self.log.append_mirrored(&[batch], MIRROR_EPOCH, NOW).unwrap();
+        }
+        self
+    }
+
+    fn stop(self) -> Self {
+        let settings = (*self.log.settings()).clone();
+        self.log.set_settings(LogSettings { mirror_stop_epoch: Some(STOP_EPOCH), ..settings });
         self
     }
 
@@ -331,7 +365,7 @@ impl Node {
         self
     }
 
-    /// Deletes all batches, and with them the reset.
+    /// Deletes all batches.
     fn retain(self) -> Self {
         let end = self.log.end_offset();
         self.log.delete_records(end).unwrap();

@@ -62,11 +62,7 @@ fn the_next_leader_of_a_copy_goes_on_and_a_later_one_has_the_seal() {
     copy.mirror("--stop --topics t");
     copy.start(first);
     kill_leader(&mut copy);
-    assert_eq!(
-        copy.write("t", &["new"]),
-        7,
-        "one abort marker and one reset follow the copied records"
-    );
+    assert_eq!(copy.write("t", &["new"]), 6, "one abort marker follows the copied records");
     assert_eq!(copy.read("t"), ["1", "new"]);
 }
 

@@ -110,17 +110,24 @@ fn a_tiered_copy_stops_deleting_when_its_source_is_only_compacted() {
 
     let bucket = tempfile::tempdir().expect("a directory");
     let root = format!("rsm.config.storage.root={}", bucket.path().display());
-    let mut copy = Site::with(&["remote.log.storage.system.enable=true", &root]);
+    let copy = Site::with(&["remote.log.storage.system.enable=true", &root]);
     let source = source_with(&[]);
     copy.copy(&source, "t");
     copy.until_copied(&source, "t", 0);
-    copy.client().configure(TOPIC, "t", &[("remote.storage.enable", "true")]);
+    copy.client().configure(
+        TOPIC,
+        "t",
+        &[("remote.storage.enable", "true"), ("local.retention.ms", "3600000")],
+    );
 
-    // The first round after a start copies the settings.
-    copy.nodes.stop(1);
-    source.client().configure(TOPIC, "t", &[("cleanup.policy", "compact")]);
-    copy.start(1);
+    source.client().configure(
+        TOPIC,
+        "t",
+        &[("cleanup.policy", "compact"), ("retention.ms", "1000")],
+    );
     until(|| copy.run("topics", "--describe --topic t").is_ok_and(|it| it.contains("policy=,")));
+    let described = copy.run("topics", "--describe --topic t").unwrap();
+    assert_has(&described, ",retention.ms=3600000");
 }
 
 #[test]
@@ -135,7 +142,7 @@ fn a_deleted_copy_comes_back_as_a_stopped_one_with_its_seal() {
 
     assert_has(&copy.run("topics", "--undelete --topic t").unwrap(), "Undeleted topic t");
     copy.until_described("/partitions/0/state", "STOPPED");
-    assert_eq!(copy.write("t", &["d"]), 6, "one abort marker and one reset follow the copy");
+    assert_eq!(copy.write("t", &["d"]), 5, "one abort marker follows the copy");
     assert_eq!(copy.read("t"), ["a", "b", "c", "d"]);
 }
 

@@ -22,6 +22,7 @@ use crate::{ConfigResource, ResourceKind};
 
 const RESOURCE: &str = "sordini:mirrors";
 
+/// The fields of a [`MirroredTopic`] that change only when a mirror starts it.
 #[derive(Serialize, Deserialize)]
 struct TopicValue {
     name: String,
@@ -29,12 +30,14 @@ struct TopicValue {
     source_topic_id: Uuid,
     started_at_ms: i64,
     complete_at_ms: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    takeover_epoch: Option<i32>,
 }
 
-/// The content of one record. `None` removes the entry.
+/// One stored fact about a mirror or one of its topics. A value of `None` removes the entry.
 #[derive(Clone, Copy)]
 pub enum MirrorEntry<'a> {
-    /// Creates the mirror if it is new. Its parts must be removed before it is.
+    /// Creates the mirror if it is new. Its settings and its recovery point must be removed before it is.
     Mirror {
         name: &'a str,
         rules: Option<&'a [MirrorRule]>,
@@ -122,6 +125,7 @@ impl MirrorTables {
                 let (it, topic): (TopicValue, _) = (from_json(value)?, self.topic_mut(id)?);
                 (topic.name, topic.mirror) = (it.name, it.mirror);
                 topic.source_topic_id = it.source_topic_id;
+                topic.takeover_epoch = it.takeover_epoch;
                 (topic.started_at_ms, topic.complete_at_ms) = (it.started_at_ms, it.complete_at_ms);
             }
             (&["topic", id, "stop"], None) => self.topic_mut(id)?.state = MirrorState::Mirroring,
@@ -186,6 +190,7 @@ impl MirroredTopic {
             source_topic_id: self.source_topic_id,
             started_at_ms: self.started_at_ms,
             complete_at_ms: self.complete_at_ms,
+            takeover_epoch: self.takeover_epoch,
         }
     }
 }

@@ -48,7 +48,7 @@ impl SegmentIndexer {
     pub fn push(&mut self, batch: &Batch) {
         let header = batch.header();
         if self.known_end <= header.base_offset {
-            if ProducerReset::of(batch).is_some() {
+            if header.fills_gap() || ProducerReset::of(batch).is_some() {
                 self.open.clear();
                 self.first_offsets.clear();
             } else if header.is_transactional() {

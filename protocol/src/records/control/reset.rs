@@ -1,18 +1,17 @@
-//! The control record after which a mirrored log knows none of its earlier producers.
+//! The control record with which sordini 0.5.0 has ended a mirror's copy, and filled its gaps. Logs from that release still have it.
 //!
-//! Two clusters give out the same producer ids. Without a reset, the first batches of a new producer could pass for retries of copied ones,
-//! and would be acknowledged and not written.
+//! After a reset, the log knows none of its earlier producers. No broker writes one any more, because some readers fail on a control record
+//! of an unknown type, and others wait for a message at the log's last offset.
 //!
 //! ```text
 //! key     version i16 0 | type i16 7
 //! value   version i16 0 | cause i8: 0 seal, 1 gap
 //! ```
 //!
-//! The batch has no producer. Consumers skip it like any control batch, and Apache Kafka 4.4 ignores it.
+//! The batch has no producer. Apache Kafka 4.4 ignores it.
 
 use crate::batch::{Batch, BatchBuilder};
 
-/// KIP-1279 has the same type for the same purpose.
 const KEY: &[u8] = &[0, 0, 0, 7];
 const SEAL: &[u8] = &[0, 0, 0];
 const GAP: &[u8] = &[0, 0, 1];
@@ -44,8 +43,8 @@ impl ProducerReset {
         (key == KEY).then_some(if value == GAP { Self::Gap } else { Self::Seal })
     }
 
-    /// Returns the batch, which spans `last_offset_delta + 1` offsets. Its record has the last of them, so that a consumer gets past the
-    /// batch even if it looks only at the offsets of records.
+    /// Returns the batch that 0.5.0 has written, for the tests of its readers. It spans `last_offset_delta + 1` offsets, and its record has
+    /// the last of them.
     ///
     /// # Panics
     /// If no batch can have these offsets.

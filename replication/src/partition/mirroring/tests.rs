@@ -2,7 +2,7 @@ use std::path::Path;
 
 use protocol::batch::BatchBuilder;
 use storage::{
-    config::Tiering,
+    config::{LogSettings, Tiering},
     log::LogState,
     producers::{AppendOrigin, ProducerTable},
 };
@@ -73,25 +73,26 @@ fn a_stop_aborts_open_transactions_and_lets_a_producer_with_a_copied_id_write() 
     assert!(!partition.is_sealed());
     stop(&partition, STOP_EPOCH);
     assert!(partition.is_sealed() && !partition.is_mirroring());
-    assert_eq!(describe(&partition), ["0..1 records", "1..2 marker", "2..3 Seal"]);
-    assert_eq!(partition.readable_end_offset(FetchIsolation::ReadCommitted, 0).unwrap(), 3);
-    assert_eq!(partition.log().aborted(0, 3, 0).unwrap().len(), 1);
-    assert_eq!(produce(&partition).unwrap().base_offset, 3);
-    assert_eq!(produce(&partition).unwrap().base_offset, 3, "a retry is recognised again");
+    assert_eq!(describe(&partition), ["0..1 records", "1..2 marker"]);
+    assert_eq!(partition.readable_end_offset(FetchIsolation::ReadCommitted, 0).unwrap(), 2);
+    assert_eq!(partition.log().aborted(0, 2, 0).unwrap().len(), 1);
+    assert_eq!(produce(&partition).unwrap().base_offset, 2);
+    assert_eq!(produce(&partition).unwrap().base_offset, 2, "a retry is recognised again");
 }
 
-/// A second seal would abort the transactions of this cluster's producers, and forget their sequences.
+/// A second seal would abort the transactions of this cluster's producers.
 #[test]
 fn neither_a_later_leader_nor_a_restart_seals_again() {
     let dirs = [tempdir().unwrap(), tempdir().unwrap()];
     let leader = with_open_transaction(dirs[0].path());
     stop(&leader, STOP_EPOCH);
+    leader.append_own(&transaction(0), STOP_EPOCH, AppendOrigin::Client, 0).unwrap();
     let follower = partition(dirs[1].path());
     follower.set_leadership_in_phase(leadership(2, STOP_EPOCH), STOPPED, 0);
     fetch(&follower, &leader, 3);
     stop(&follower, 6);
     assert!(follower.is_sealed());
-    assert_eq!(describe(&follower), describe(&leader));
+    assert_eq!(describe(&follower), ["0..1 records", "1..2 marker", "2..3 records"]);
 
     drop(leader);
     let restarted = partition(dirs[0].path());
@@ -102,7 +103,7 @@ fn neither_a_later_leader_nor_a_restart_seals_again() {
 
 #[test]
 fn a_later_leader_completes_a_seal_that_it_lacks() {
-    for fetched_end in [1, 2] {
+    for (fetched_end, marker_epoch) in [(1, 6), (2, STOP_EPOCH)] {
         let dirs = [tempdir().unwrap(), tempdir().unwrap()];
         let leader = with_open_transaction(dirs[0].path());
         stop(&leader, STOP_EPOCH);
@@ -111,8 +112,9 @@ fn a_later_leader_completes_a_seal_that_it_lacks() {
         fetch(&follower, &leader, fetched_end);
         assert_eq!(follower.log().end_offset(), fetched_end);
         stop(&follower, 6);
-        assert_eq!(describe(&follower), ["0..1 records", "1..2 marker", "2..3 Seal"]);
-        assert_eq!(follower.log().epoch_at(2), Some(6));
+        assert_eq!(describe(&follower), ["0..1 records", "1..2 marker"]);
+        assert_eq!(follower.log().epoch_at(1), Some(marker_epoch));
+        assert_eq!(produce(&follower).unwrap().base_offset, 2);
     }
 }
 
@@ -125,25 +127,24 @@ fn a_leader_seals_again_after_a_truncation_has_taken_its_seal() {
     let request = PartitionRequest { leader_epoch: 6, position: partition.position() };
     partition.truncate_to(&request, 1, 0).unwrap();
     stop(&partition, 7);
-    assert_eq!(describe(&partition), ["0..1 records", "1..2 marker", "2..3 Seal"]);
+    assert_eq!(describe(&partition), ["0..1 records", "1..2 marker"]);
 }
 
 #[test]
-fn a_second_failover_gets_a_seal_of_its_own() {
+fn a_stop_without_open_transactions_writes_nothing_and_a_second_one_forgets_producers_again() {
     let dir = tempdir().unwrap();
     let partition = mirroring(dir.path());
     stop(&partition, STOP_EPOCH);
+    assert_eq!((partition.is_sealed(), partition.log().end_offset()), (true, 0));
+    assert_eq!(produce(&partition).unwrap().base_offset, 0);
     partition.set_leadership_in_phase(leadership(NODE, 6), MirrorPhase::Mirroring, 0);
     assert!(!partition.is_sealed());
-    let last = partition.last_mirrored_batch().unwrap().expect("the source must have the seal");
-    assert_eq!(ProducerReset::of(&last), Some(ProducerReset::Seal));
-    copy(&partition, records(1));
     partition.set_leadership_in_phase(
         leadership(NODE, 7),
         MirrorPhase::Stopped { leader_epoch: 7 },
         0,
     );
-    assert_eq!(describe(&partition), ["0..1 Seal", "1..2 records", "2..3 Seal"]);
+    assert_eq!(produce(&partition).unwrap().base_offset, 1);
 }
 
 #[test]
@@ -157,7 +158,7 @@ fn a_gap_keeps_the_older_records_and_is_never_compared() {
     copy(&partition, records(100));
     assert_eq!(
         describe(&partition),
-        ["0..1 records", "1..2 marker", "2..100 Gap", "100..101 records"]
+        ["0..1 records", "1..2 marker", "2..100 gap", "100..101 records"]
     );
     assert_eq!(partition.readable_end_offset(FetchIsolation::ReadCommitted, 0).unwrap(), 101);
     let after_first = partition.log().offset_for_timestamp(TIMESTAMP + 1).unwrap();
@@ -181,13 +182,14 @@ fn a_first_copy_begins_with_a_gap_of_any_plausible_size() {
     assert_eq!(describe(&partition), ["5000000000..5000000001 records"]);
 }
 
-/// The reset ends the transaction without a marker, so any replica that still had its records would show them as committed.
+/// The filler ends the transactions without a marker, so any replica that still had their records would show them as committed.
 #[test]
 fn a_gap_without_room_for_the_markers_waits_until_the_isr_has_deleted_the_older_records() {
     let dir = tempdir().unwrap();
     let partition = mirroring(dir.path());
     partition.set_leadership(with_follower(5, &[NODE, 2]), 0);
     copy(&partition, transaction(0));
+    copy(&partition, batch(BatchBuilder::new().producer(PRODUCER + 1, 0, 0).transactional(), 1));
     let fill_after_fetch = |start_offset, end_offset| {
         let position = FollowerPosition {
             broker_id: 2,
@@ -197,14 +199,14 @@ fn a_gap_without_room_for_the_markers_waits_until_the_isr_has_deleted_the_older_
             may_join: true,
         };
         partition.record_follower_fetch(&position, 5, 0).unwrap();
-        fill(&partition, 2)
+        fill(&partition, 3)
     };
-    assert!(matches!(fill_after_fetch(0, 1), Ok(None)));
-    assert_eq!(describe(&partition), ["0..1 records"], "only a round may delete them");
-    partition.raise_mirrored_start(1).unwrap();
-    assert!(matches!(fill_after_fetch(0, 1), Err(Error::ReplicationTimedOut)));
-    assert!(matches!(fill_after_fetch(1, 1), Ok(Some(_))));
-    assert_eq!(describe(&partition), ["1..2 Gap"]);
+    assert!(matches!(fill_after_fetch(0, 2), Ok(None)));
+    assert_eq!(describe(&partition), ["0..1 records", "1..2 records"], "only a round deletes them");
+    partition.raise_mirrored_start(2).unwrap();
+    assert!(matches!(fill_after_fetch(0, 2), Err(Error::ReplicationTimedOut)));
+    assert!(matches!(fill_after_fetch(2, 2), Ok(Some(_))));
+    assert_eq!(describe(&partition), ["2..3 gap"]);
     assert_eq!(partition.log().oldest_transaction(), None);
 }
 
@@ -227,22 +229,22 @@ fn a_tiered_log_is_sealed_only_when_its_end_is_confirmed_or_a_producer_writes() 
     ];
     for event in events {
         let dir = tempdir().unwrap();
-        let partition = held(dir.path());
+        let partition = held(with_open_transaction(dir.path()));
         stop(&partition, STOP_EPOCH);
         partition.release_hold();
         partition.apply_retention(0).unwrap();
-        assert_eq!((partition.is_sealed(), partition.log().end_offset()), (false, 0));
+        assert_eq!((partition.is_sealed(), partition.log().end_offset()), (false, 1));
         event(&partition);
         assert!(partition.is_sealed());
-        assert_eq!(describe(&partition)[0], "0..1 Seal");
+        assert_eq!(describe(&partition)[1], "1..2 marker");
     }
 }
 
 #[test]
 fn a_log_that_resumes_after_remote_storage_aborts_nothing_before_the_stop() {
-    for (is_stopped, expected) in [(false, &[][..]), (true, &["10..11 marker", "11..12 Seal"])] {
+    for (is_stopped, expected) in [(false, &[][..]), (true, &["10..11 marker"])] {
         let dir = tempdir().unwrap();
-        let partition = held(dir.path());
+        let partition = held(mirroring(dir.path()));
         if is_stopped {
             stop(&partition, STOP_EPOCH);
         }
@@ -256,7 +258,7 @@ fn a_log_that_resumes_after_remote_storage_aborts_nothing_before_the_stop() {
         partition.resume_after_remote(partition.leader_end().unwrap(), 0, &state, 0).unwrap();
         assert_eq!(describe(&partition), expected);
         let stable_offset = partition.readable_end_offset(FetchIsolation::ReadCommitted, 0);
-        assert_eq!(stable_offset.unwrap(), if is_stopped { 12 } else { 9 });
+        assert_eq!(stable_offset.unwrap(), if is_stopped { 11 } else { 9 });
     }
 }
 
@@ -275,7 +277,7 @@ fn a_seal_that_is_still_due_precedes_any_write_and_does_not_need_one() {
         partition.set_leadership(leadership(NODE, STOP_EPOCH), 0);
         partition.apply_mirror_phase(&partition.lock().unwrap(), STOPPED);
         trigger(&partition);
-        assert_eq!(describe(&partition)[..3], ["0..1 records", "1..2 marker", "2..3 Seal"]);
+        assert_eq!(describe(&partition)[..2], ["0..1 records", "1..2 marker"]);
     }
 }
 
@@ -291,8 +293,7 @@ fn with_open_transaction(dir: &Path) -> Partition {
     partition
 }
 
-fn held(dir: &Path) -> Partition {
-    let partition = mirroring(dir);
+fn held(partition: Partition) -> Partition {
     let tiering = Tiering {
         local_retention_ms: -1,
         local_retention_bytes: -1,
@@ -383,10 +384,10 @@ fn describe(partition: &Partition) -> Vec<String> {
     let describe = |batch: &Batch| {
         let header = batch.header();
         let offsets = header.base_offset..header.next_offset();
-        match ProducerReset::of(batch) {
-            Some(cause) => format!("{offsets:?} {cause:?}"),
-            None if header.is_control() => format!("{offsets:?} marker"),
-            None => format!("{offsets:?} records"),
+        match (header.fills_gap(), header.is_control()) {
+            (true, _) => format!("{offsets:?} gap"),
+            (false, true) => format!("{offsets:?} marker"),
+            (false, false) => format!("{offsets:?} records"),
         }
     };
     local_batches(partition).iter().map(describe).collect()

@@ -97,7 +97,7 @@ impl FetchedBatches {
 
     /// Returns the offsets of each batch. A batch that fills a gap gets only its last offset, so that the others are skipped in one step.
     pub(super) fn ranges(&self) -> Vec<OffsetRange> {
-        let of = |it: &BatchHeader| match fills_gap(it) {
+        let of = |it: &BatchHeader| match it.fills_gap() {
             true => OffsetRange::new(it.last_offset(), it.last_offset()),
             false => range(it),
         };
@@ -115,7 +115,7 @@ impl FetchedBatches {
             };
             header.is_transactional() && !header.is_control() && transactions.iter().any(is_of)
         };
-        self.headers.iter().filter(|it| is_aborted(it) || fills_gap(it)).map(range).collect()
+        self.headers.iter().filter(|it| is_aborted(it) || it.fills_gap()).map(range).collect()
     }
 
     /// Returns the average number of bytes per offset.
@@ -155,11 +155,6 @@ impl FetchedBatches {
     }
 }
 
-/// Returns whether the batch stands in for offsets that the source of a mirror had deleted.
-fn fills_gap(header: &BatchHeader) -> bool {
-    header.is_control() && 0 < header.last_offset_delta
-}
-
 fn range(header: &BatchHeader) -> OffsetRange {
     OffsetRange::new(header.base_offset, header.last_offset())
 }
@@ -170,14 +165,16 @@ fn size(headers: &[BatchHeader]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use protocol::records::control::ProducerReset;
+    use protocol::{batch::Batch, records::control::ProducerReset};
 
     use super::*;
 
     #[test]
     fn the_gap_of_a_mirror_is_passed_in_one_step_and_never_delivered() {
-        let batches = FetchedBatches::copied(ProducerReset::Gap.batch(10, 989, 0).bytes().clone());
-        assert_eq!(batches.ranges(), [OffsetRange::new(999, 999)]);
-        assert_eq!(batches.aborted(&[]), [OffsetRange::new(10, 999)]);
+        for filler in [Batch::gap_filler(10, 989).unwrap(), ProducerReset::Gap.batch(10, 989, 0)] {
+            let batches = FetchedBatches::copied(filler.bytes().clone());
+            assert_eq!(batches.ranges(), [OffsetRange::new(999, 999)]);
+            assert_eq!(batches.aborted(&[]), [OffsetRange::new(10, 999)]);
+        }
     }
 }

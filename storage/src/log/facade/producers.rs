@@ -72,9 +72,20 @@ impl Log {
 }
 
 impl Log {
-    /// Whether the log has the seal of the mirror's stop that began `leader_epoch`. It loads the producer state.
-    pub fn is_sealed_since(&self, leader_epoch: i32, now: i64) -> Result<bool, Error> {
-        Ok(self.writer()?.producers(now)?.is_sealed_since(leader_epoch))
+    /// Returns the producers whose transactions a stopped mirror has copied without their end. It loads the producer state.
+    pub fn copied_open_transactions(
+        &self,
+        now: i64,
+    ) -> Result<Vec<(i64, ProducerStateEntry)>, Error> {
+        let Some(stop_epoch) = self.settings().mirror_stop_epoch else {
+            return Ok(Vec::new());
+        };
+        let mut writer = self.writer()?;
+        let producers = writer.producers(now)?;
+        if producers.has_own_producers(stop_epoch) {
+            return Ok(Vec::new());
+        }
+        Ok(producers.iter().map(|(id, producer)| (id, producer.clone())).collect())
     }
 
     /// Whether [`Self::begin_backlog`] should precede these batches, because a batch below `end_offset` may bring back a producer that has

@@ -59,7 +59,7 @@ impl Log {
 }
 
 impl Log {
-    /// Appends batches at their own offsets as the leader of a mirror: those of the source, and those of a seal. They get this leader
+    /// Appends batches at their own offsets as the leader of a mirror: the source's, abort markers and gap fillers. They get this leader
     /// epoch, and no producer's sequence is checked.
     pub fn append_mirrored(
         &self,
