@@ -6,6 +6,7 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use cluster::ClusterImage;
+use controller::decisions::producer_ids::RANDOM_IDS;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -26,6 +27,15 @@ struct RemainingIds {
 }
 
 impl ProducerIds {
+    fn discard_below(&self, id_min: i64) {
+        self.0.send_if_modified(|block| {
+            if block.left.start < id_min {
+                block.left = 0..0;
+            }
+            false
+        });
+    }
+
     /// Returns the next id, and waits for the next block if none is left.
     async fn take(&self) -> i64 {
         let mut blocks = self.0.subscribe();
@@ -51,6 +61,11 @@ impl Host {
     /// Fails with [`Error::CoordinatorLoading`] if the controller gives no block in time. Apache Kafka responds so too, and every client
     /// retries.
     pub async fn next_producer_id(&self) -> Result<i64, Error> {
+        // The controller moves to random ids with the first block after a mirror's creation, which the mirror's start and stop request
+        // through `current_image`. The rest of an older block could collide with the source's ids.
+        if RANDOM_IDS.contains(&self.image().next_producer_id()) {
+            self.producer_ids.discard_below(RANDOM_IDS.start);
+        }
         let id = tokio::time::timeout(WAIT_MAX, self.producer_ids.take()).await;
         id.map_err(|_| Error::CoordinatorLoading)
     }

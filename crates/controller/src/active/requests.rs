@@ -281,7 +281,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
     ) -> ProposalResult<ProducerIdBlock> {
-        self.propose(move |ctx| producer_ids::allocate(ctx.image, broker_id, broker_epoch)).await
+        self.propose(move |ctx| producer_ids::allocate(ctx, broker_id, broker_epoch)).await
     }
 
     /// Changes ISRs as the partitions' leader proposes (AlterPartition).

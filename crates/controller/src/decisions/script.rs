@@ -380,7 +380,7 @@ impl Cluster {
                 let id = number(broker);
                 self.decide(|ctx| {
                     let epoch = epoch(ctx, id);
-                    let allocated = producer_ids::allocate(ctx.image, id, epoch);
+                    let allocated = producer_ids::allocate(ctx, id, epoch);
                     shown(allocated, |block| {
                         format!("{}..{}", block.first, block.first + block.count)
                     })
