@@ -139,6 +139,11 @@ api_keys! {
         DescribeMirror = 20_210,
         ListMirrors = 20_211,
         DescribeMirrorOrigins = 20_212,
+        ExportCredentials = 20_213,
+        ImportCredential = 20_214,
+        MatchCredentials = 20_215,
+        DescribeMirrorStops = 20_216,
+        SearchAudit = 20_220,
         // Only nodes send these calls.
         ReportDeletedCopies = 20_300,
         DecideUndelete = 20_301,
@@ -148,6 +153,7 @@ api_keys! {
         CommitMirroredOffsets = 20_305,
         RaiseMirroredStarts = 20_306,
         ReadLogTails = 20_307,
+        ListMirroredOffsets = 20_320,
     ]
 }
 

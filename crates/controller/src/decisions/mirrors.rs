@@ -1,4 +1,4 @@
-//! Mirrors, and the state of their topics (pure).
+//! The controller's decisions about mirrors and the state of their topics (pure).
 //!
 //! - A change is one batch. A change of a topic's state also begins a new leader epoch in all its partitions, which fences the appends that
 //!   were prepared in the old state.
@@ -41,24 +41,13 @@ const REASON_MAX: usize = 500;
 #[serde(rename_all = "snake_case")]
 pub enum MirrorChange {
     /// Creates a mirror, or replaces its connection. The caller has validated the settings.
-    Create {
-        mirror: String,
-        connection: MirrorConnection,
-    },
-    /// Selects the topics that match, now and later. Rounds create them.
-    Start {
-        mirror: String,
-        pattern: MirrorPattern,
-        takeovers: Vec<TopicTakeover>,
-    },
+    Create { mirror: String, connection: MirrorConnection },
+    /// Selects the source's topics that match, now and later. The mirror's rounds create their copies.
+    Start { mirror: String, pattern: MirrorPattern, takeovers: Vec<TopicTakeover> },
     /// Makes the copies that match writable, and selects such topics no longer.
-    Stop {
-        mirror: String,
-        pattern: MirrorPattern,
-    },
-    Delete {
-        mirror: String,
-    },
+    Stop { mirror: String, pattern: MirrorPattern },
+    /// Removes a mirror that copies no topic any more, together with its connection.
+    Delete { mirror: String },
     /// Creates the copy of a topic that the mirror selects. A replication factor of -1 is the controller's default.
     AddTopic {
         mirror: String,
@@ -69,30 +58,17 @@ pub enum MirrorChange {
         configs: Configs,
     },
     /// Gives a copy at least this many partitions.
-    Grow {
-        topic_id: Uuid,
-        partition_count: i32,
-    },
+    Grow { topic_id: Uuid, partition_count: i32 },
     /// Sets these configs of a copy, and leaves its others.
-    Configure {
-        topic_id: Uuid,
-        configs: Configs,
-    },
-    /// Stores the finding of the partition's leader in `leader_epoch`. No mark replaces a [`CopyMark::Failed`].
-    Mark {
-        topic_id: Uuid,
-        index: i32,
-        leader_epoch: i32,
-        mark: CopyMark,
-    },
+    Configure { topic_id: Uuid, configs: Configs },
+    /// Stores a defect that the partition's leader has found in `leader_epoch`. No mark replaces a [`CopyMark::Failed`].
+    Mark { topic_id: Uuid, index: i32, leader_epoch: i32, mark: CopyMark },
     /// Advances the recovery point. It never goes back.
-    RecoveryPoint {
-        mirror: String,
-        at_ms: i64,
-    },
+    RecoveryPoint { mirror: String, at_ms: i64 },
 }
 
-/// An existing topic that becomes a copy. The caller has compared its logs with the source's.
+/// An existing topic that becomes a copy, or a copy that follows another topic from now on. The caller has compared its logs with the
+/// source's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicTakeover {
     pub topic_id: Uuid,
@@ -103,7 +79,8 @@ pub struct TopicTakeover {
     pub complete_at_ms: i64,
 }
 
-type Records = ChangeOutcome<Vec<MetadataRecord>>;
+/// The records that make a change, or its refusal.
+type RecordsOrRefusal = ChangeOutcome<Vec<MetadataRecord>>;
 
 pub fn decide(
     ctx: &mut DecisionContext<'_>,
@@ -186,7 +163,7 @@ pub(super) fn any_copying(image: &ClusterImage) -> Option<&str> {
     image.mirrors().map(|it| &*it.name).find(|name| copies(image, name).next().is_some())
 }
 
-fn create(image: &ClusterImage, name: &str, connection: &MirrorConnection) -> Records {
+fn create(image: &ClusterImage, name: &str, connection: &MirrorConnection) -> RecordsOrRefusal {
     if let Some(why) = topics::why_invalid(name) {
         return Err(ChangeRefusal::invalid_request(format!("The mirror's name is invalid: {why}")));
     }
@@ -226,7 +203,7 @@ fn start(
     pattern: MirrorPattern,
     takeovers: &[TopicTakeover],
     now: i64,
-) -> Records {
+) -> RecordsOrRefusal {
     check_nodes(image)?;
     let (mut records, mut added) = (Vec::new(), 0);
     for takeover in takeovers {
@@ -235,10 +212,13 @@ fn start(
             ChangeRefusal::new(RefusalCause::UnknownTopicId, why)
         })?;
         if !is_copy(image, &topic.name, mirror, takeover.source_topic_id) {
-            check_takeover(image, topic, &pattern, takeover)?;
-            added += topic.partitions.len();
+            check_takeover(image, mirror, topic, &pattern, takeover)?;
+            if image.mirroring_topic(&topic.name).is_none() {
+                added += topic.partitions.len();
+            }
             let entry = MirroredTopic {
                 complete_at_ms: takeover.complete_at_ms.min(now),
+                takeover_epoch: Some(next_epoch(topic)),
                 ..new_entry(topic.id, &topic.name, mirror, takeover.source_topic_id, now)
             };
             records.push(MirrorEntry::Topic(&entry).into());
@@ -258,13 +238,17 @@ fn start(
 
 fn check_takeover(
     image: &ClusterImage,
+    mirror: &Mirror,
     topic: &Topic,
     pattern: &MirrorPattern,
     takeover: &TopicTakeover,
 ) -> ChangeOutcome {
     let name = &topic.name;
-    check_not_mirroring(image, name, "get another source")?;
-    if !pattern.matches(name) {
+    // A mirror may give its own copy another source. A second standby follows the cluster that has taken over in this way.
+    if image.mirroring_topic(name).is_some_and(|it| it.mirror != mirror.name) {
+        check_not_mirroring(image, name, "be copied by another mirror")?;
+    }
+    if !pattern.selects(name) {
         return Err(ChangeRefusal::invalid_request(format!(
             "Topic '{name}' does not match {pattern}."
         )));
@@ -284,7 +268,12 @@ fn mark_removals(image: &ClusterImage, topic_id: Uuid) -> impl Iterator<Item = M
 }
 
 /// Stops the copies that match `pattern`. This needs neither the source nor any particular broker.
-fn stop(image: &ClusterImage, mirror: &Mirror, pattern: MirrorPattern, now: i64) -> Records {
+fn stop(
+    image: &ClusterImage,
+    mirror: &Mirror,
+    pattern: MirrorPattern,
+    now: i64,
+) -> RecordsOrRefusal {
     let mut records = Vec::new();
     for (_, topic) in copies(image, &mirror.name).filter(|(it, _)| pattern.matches(&it.name)) {
         let leader_epoch = next_epoch(topic);
@@ -319,7 +308,7 @@ fn add_rule(mirror: &Mirror, rule: MirrorRule) -> ChangeOutcome<Option<MetadataR
     Ok((rules != mirror.rules).then(|| record.into()))
 }
 
-fn delete(image: &ClusterImage, mirror: &Mirror) -> Records {
+fn delete(image: &ClusterImage, mirror: &Mirror) -> RecordsOrRefusal {
     let name = &mirror.name;
     if let Some((entry, _)) = copies(image, name).next() {
         return Err(ChangeRefusal::invalid_request(format!(
@@ -342,7 +331,7 @@ fn add_topic(
     new: NewTopic,
     source_topic_id: Uuid,
     now: i64,
-) -> Records {
+) -> RecordsOrRefusal {
     let name = &new.name;
     if is_copy(ctx.image, name, mirror, source_topic_id) {
         return Ok(Vec::new());
@@ -369,7 +358,7 @@ fn add_topic(
     Ok(records)
 }
 
-fn grow(ctx: &mut DecisionContext<'_>, topic_id: Uuid, count: i32) -> Records {
+fn grow(ctx: &mut DecisionContext<'_>, topic_id: Uuid, count: i32) -> RecordsOrRefusal {
     let (entry, topic) = find_copy(ctx.image, topic_id)?;
     let added = usize::try_from(count).unwrap_or(0).saturating_sub(topic.partitions.len());
     if added == 0 {
@@ -382,7 +371,7 @@ fn grow(ctx: &mut DecisionContext<'_>, topic_id: Uuid, count: i32) -> Records {
     Ok(records)
 }
 
-fn configure(ctx: &DecisionContext<'_>, topic_id: Uuid, configs: Configs) -> Records {
+fn configure(ctx: &DecisionContext<'_>, topic_id: Uuid, configs: Configs) -> RecordsOrRefusal {
     let (entry, _) = find_copy(ctx.image, topic_id)?;
     let set =
         |(name, value)| ConfigOperation { name, kind: OperationKind::Set, value: Some(value) };
@@ -397,7 +386,7 @@ fn set_mark(
     index: i32,
     leader_epoch: i32,
     mark: CopyMark,
-) -> Records {
+) -> RecordsOrRefusal {
     let (entry, topic) = find_copy(image, topic_id)?;
     if topic.partitions.get(&index).is_none_or(|it| it.leader_epoch != leader_epoch) {
         let why = "The partition has a new leader.";
@@ -424,7 +413,7 @@ fn find_copy(image: &ClusterImage, topic_id: Uuid) -> ChangeOutcome<(&MirroredTo
     found.ok_or_else(|| ChangeRefusal::invalid_request("No mirror copies the topic now."))
 }
 
-/// The topics that a mirror copies now.
+/// Returns the topics that a mirror copies now.
 fn copies<'a>(
     image: &'a ClusterImage,
     mirror: &str,
@@ -452,12 +441,13 @@ fn new_entry(
         source_topic_id,
         started_at_ms: now,
         complete_at_ms: now,
+        takeover_epoch: None,
         state: MirrorState::Mirroring,
         marks: BTreeMap::new(),
     }
 }
 
-/// A leader epoch that no partition of the topic has had.
+/// Returns a leader epoch that no partition of the topic has had.
 fn next_epoch(topic: &Topic) -> i32 {
     topic.partitions.values().map(|it| it.leader_epoch.saturating_add(1)).max().unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! The ends of our logs, which their leaders report to the broker that compares them with the source.
+//! The ends of this cluster's logs. Before a takeover, their leaders report them to the broker that compares them with the source.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use client::{BrokerError, TopicPartition};
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::{Mirrors, nodes};
 
 /// A leader adds no further tail once its response has this many bytes of batches.
-const RESPONSE_SIZE: usize = 4 << 20;
+const RESPONSE_SIZE_MAX: usize = 4 << 20;
 
-/// The leader epoch of a reader that knows none.
+/// A partition accepts this leader epoch in the place of its current one.
 const ANY_EPOCH: i32 = -1;
 
 /// The offsets of a log, and its last batch.
@@ -23,18 +23,21 @@ pub struct LogTail {
     pub(super) start_offset: i64,
     pub(super) last_stable_offset: i64,
     pub(super) end_offset: i64,
-    /// In Base64.
+    /// The bytes of the last batch, in Base64.
     pub(super) last_batch: Option<String>,
+    /// A mirror still copies the partition, so the ends of its open transactions can come from the next source.
+    #[serde(default)]
+    pub(super) is_mirroring: bool,
 }
 
 impl LogTail {
-    /// `None` if the leader does not have it on its disk.
+    /// Returns `None` if the leader does not have the batch on its disk.
     pub(super) fn last_batch(&self) -> Option<Batch> {
         Batch::parse(BASE64.decode(self.last_batch.as_ref()?).ok()?.into()).ok()
     }
 }
 
-/// Returns the tails of the first of `partitions`, which all have this leader. There is at least one.
+/// Returns the tails of `partitions`, which all have this leader. If they are large, it returns only the first ones, but at least one.
 pub(super) async fn query(
     mirrors: &Mirrors,
     leader: i32,
@@ -53,27 +56,27 @@ pub(super) async fn query(
     Ok(tails)
 }
 
-/// The leader's side of [`query`].
+/// Serves a [`query`] on the leader.
 pub(crate) async fn read_log_tails(
     host: &Host,
     partitions: &[TopicPartition],
 ) -> Result<Vec<LogTail>, BrokerError> {
     let (mut tails, mut size) = (Vec::new(), 0);
     for (topic, index) in partitions {
-        let tail = read_in_turn(host, topic, *index).await.map_err(|err| {
+        let tail = read_on_disk_thread(host, topic, *index).await.map_err(|err| {
             let why = format!("Partition {topic}-{index} cannot be read here: {err}.");
             BrokerError::new(err.code(), why)
         })?;
         size += tail.last_batch.as_ref().map_or(0, String::len);
         tails.push(tail);
-        if RESPONSE_SIZE <= size {
+        if RESPONSE_SIZE_MAX <= size {
             break;
         }
     }
     Ok(tails)
 }
 
-async fn read_in_turn(host: &Host, topic: &str, index: i32) -> Result<LogTail, Error> {
+async fn read_on_disk_thread(host: &Host, topic: &str, index: i32) -> Result<LogTail, Error> {
     let partition = host.partition(topic, index)?;
     let disk = host.disk_reads().disk_of(&partition);
     let reading = host.disk_reads().run(disk, move || read(&partition));
@@ -88,5 +91,13 @@ fn read(partition: &Partition) -> Result<LogTail, Error> {
     // The end is read last, so that an append in between shows as an end beyond the last stable offset.
     let log = partition.log();
     let (start_offset, end_offset) = (log.start_offset(), log.end_offset());
-    Ok(LogTail { leader_epoch, start_offset, last_stable_offset, end_offset, last_batch })
+    let is_mirroring = partition.is_mirroring();
+    Ok(LogTail {
+        leader_epoch,
+        start_offset,
+        last_stable_offset,
+        end_offset,
+        last_batch,
+        is_mirroring,
+    })
 }

@@ -1,4 +1,4 @@
-//! The checks before an existing topic becomes a copy, as in a failback.
+//! The checks before an existing topic becomes a copy, as in a failback, or before a copy follows the standby that has taken over.
 //!
 //! A mirror never truncates, so each log must be a beginning of the source's: the source has its last batch, or the log is empty and ends
 //! no later than the source's begins. A client that writes after the check is found by the mirror's own comparison.
@@ -7,7 +7,9 @@ use std::{collections::BTreeMap, ops::Range};
 
 use client::{
     BrokerError, Client, EARLIEST, FETCH_BY_NAME, FetchedPartition, LATEST, PartitionFetch,
-    TopicPartition, fetch_request, fetched_partitions, mirrors::DescribeMirrorOrigins, refused,
+    TopicPartition, fetch_request, fetched_partitions,
+    mirrors::{DescribeMirrorOrigins, DescribeMirrorStops},
+    refused,
 };
 use cluster::Topic;
 use controller::decisions::mirrors::TopicTakeover;
@@ -20,43 +22,46 @@ use protocol::{
 use uuid::Uuid;
 
 use super::{
-    Operations,
+    MirrorOperations,
     log_tails::{self, LogTail},
 };
-use crate::comparison::{Comparison, committed_batches, compare};
+use crate::comparison::{RecordComparison, committed_batches, compare};
 
 /// The partitions that are compared at a time, and the bytes that a response of the source may have for them.
 const PARTITIONS_AT_ONCE: usize = 200;
 const FETCH_SIZE: i32 = 8 << 20;
 
-/// A fetch has this much room after the batch that it compares, which is enough for a seal.
+/// The ids of this many topics fit into one call to the source.
+const TOPICS_PER_CALL: usize = 5_000;
+
+/// A fetch has this much room after the batch that it compares, which is enough for the marker with which 0.5.0 has stopped a mirror.
 const SEAL_SIZE_MAX: usize = 256;
 
 /// A topic of this cluster, and the source's topic of that name.
-pub(super) struct Candidate<'a> {
+pub(super) struct TakeoverCandidate<'a> {
     pub(super) ours: &'a Topic,
     pub(super) theirs: &'a MetadataResponseTopic,
 }
 
 /// For each topic that cannot be taken over, a sentence about the first cause.
-type Obstacles = BTreeMap<String, String>;
+type TopicObstacles = BTreeMap<String, String>;
 
 /// For each partition, the time up to which its log is [complete](complete_at_ms), or a reason that completes "Partition 0".
-type Verdicts = BTreeMap<TopicPartition, Result<i64, String>>;
+type LogVerdicts = BTreeMap<TopicPartition, Result<i64, String>>;
 
 /// Succeeds only if all candidates pass. Otherwise it names each that does not, so that the operator can start the others.
 pub(super) async fn check(
-    operations: &Operations<'_>,
+    operations: &MirrorOperations<'_>,
     client: &mut Client,
-    candidates: &[Candidate<'_>],
+    candidates: &[TakeoverCandidate<'_>],
 ) -> Result<Vec<TopicTakeover>, BrokerError> {
     if candidates.is_empty() {
         return Ok(Vec::new());
     }
     let origins = operations.at_source(origins(client, candidates)).await?;
-    let mut obstacles = Obstacles::new();
+    let mut obstacles = TopicObstacles::new();
     let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-    for candidate @ Candidate { ours, .. } in candidates {
+    for candidate @ TakeoverCandidate { ours, .. } in candidates {
         match candidate.obstacle(&origins) {
             Some(why) => _ = obstacles.insert(ours.name.to_string(), why),
             None => {
@@ -101,17 +106,27 @@ pub(super) async fn check(
         );
         return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
     }
-    let takeover = |it: &Candidate<'_>| TopicTakeover {
+    let stop_times = operations.at_source(stop_times(client, candidates)).await?;
+    let image = operations.mirrors.host.image();
+    // A partition may have been idle for long, so the time of its last record can be much earlier than these.
+    let known_complete_ms = |it: &TakeoverCandidate<'_>| match image.mirroring_topic(&it.ours.name)
+    {
+        Some(copy) => image.mirror(&copy.mirror).map(|mirror| mirror.complete_at_ms(copy)),
+        None => stop_times.get(&it.ours.id).copied(),
+    };
+    let takeover = |it: &TakeoverCandidate<'_>| TopicTakeover {
         topic_id: it.ours.id,
         source_topic_id: it.theirs.topic_id,
         leader_epochs: epochs.remove(&*it.ours.name).unwrap_or_default().into_values().collect(),
-        complete_at_ms: complete_times.get(&*it.ours.name).copied().unwrap_or(i64::MAX),
+        complete_at_ms: complete_times.get(&*it.ours.name).map_or(i64::MAX, |at_ms| {
+            known_complete_ms(it).map_or(*at_ms, |known_ms| known_ms.max(*at_ms))
+        }),
     };
     Ok(candidates.iter().map(takeover).collect())
 }
 
-impl Candidate<'_> {
-    /// What the metadata of both clusters has against it. `origins` has the ids of the topics that the source's topics copy.
+impl TakeoverCandidate<'_> {
+    /// Returns what the metadata of both clusters has against the takeover. `origins` has the ids of the topics that the source's topics copy.
     fn obstacle(&self, origins: &BTreeMap<Uuid, Uuid>) -> Option<String> {
         let Self { ours, theirs } = self;
         let (our_count, their_count) = (ours.partitions.len(), theirs.partitions.len());
@@ -135,11 +150,10 @@ impl Candidate<'_> {
 
 async fn origins(
     client: &mut Client,
-    candidates: &[Candidate<'_>],
+    candidates: &[TakeoverCandidate<'_>],
 ) -> Result<BTreeMap<Uuid, Uuid>, client::Error> {
     let mut origins = BTreeMap::new();
-    // A call has a size limit.
-    for candidates in candidates.chunks(5_000) {
+    for candidates in candidates.chunks(TOPICS_PER_CALL) {
         let topic_ids = candidates.iter().map(|it| it.theirs.topic_id).collect();
         match client.call_mirrors(&DescribeMirrorOrigins { topic_ids }).await {
             Ok(found) => origins.extend(found),
@@ -151,17 +165,35 @@ async fn origins(
     Ok(origins)
 }
 
+/// Returns the time at which the source has stopped copying each of this cluster's topics, by their ids here.
+async fn stop_times(
+    client: &mut Client,
+    candidates: &[TakeoverCandidate<'_>],
+) -> Result<BTreeMap<Uuid, i64>, client::Error> {
+    let mut times = BTreeMap::new();
+    for candidates in candidates.chunks(TOPICS_PER_CALL) {
+        let topic_ids = candidates.iter().map(|it| it.theirs.topic_id).collect();
+        match client.call_mirrors(&DescribeMirrorStops { topic_ids }).await {
+            Ok(found) => times.extend(found),
+            // Neither Apache Kafka nor sordini 0.5.0 serves the call.
+            Err(client::Error::Refused(_)) => break,
+            Err(err) => return Err(err),
+        }
+    }
+    Ok(times)
+}
+
 /// Judges whether each log is a beginning of the source's. An empty log that passes is left out, because it needs no tombstone.
 async fn verdicts(
     client: &mut Client,
     tails: &BTreeMap<TopicPartition, LogTail>,
-) -> Result<Verdicts, client::Error> {
+) -> Result<LogVerdicts, client::Error> {
     client.begin_operation();
     let wanted = |time| BTreeMap::from_iter(tails.keys().map(|it| (it.clone(), time)));
     let starts = client.list_offsets(&wanted(EARLIEST)).await?;
     let ends = client.list_offsets(&wanted(LATEST)).await?;
     let leaders = client.leaders_of(tails.keys()).await?;
-    let mut verdicts = Verdicts::new();
+    let mut verdicts = LogVerdicts::new();
     let mut by_leader: BTreeMap<i32, BTreeMap<TopicPartition, Batch>> = BTreeMap::new();
     for (partition, tail) in tails {
         // An offset of -1 means that the source does not know it.
@@ -192,7 +224,7 @@ async fn verdicts(
 /// Judges a log by its offsets. Returns whether its last batch must be compared too, or a reason that completes "Partition 0".
 fn needs_comparison(ours: &LogTail, theirs: Range<i64>) -> Result<bool, String> {
     let end = ours.end_offset;
-    if ours.last_stable_offset < end {
+    if ours.last_stable_offset < end && !ours.is_mirroring {
         Err("has an open transaction, or is still being written".to_owned())
     } else if theirs.end < end {
         Err(format!("ends at offset {end} here, and at {} at the source", theirs.end))
@@ -217,8 +249,8 @@ async fn compare_at(
     client: &mut Client,
     leader: i32,
     mut open: BTreeMap<TopicPartition, Batch>,
-) -> Result<Verdicts, client::Error> {
-    let mut verdicts = Verdicts::new();
+) -> Result<LogVerdicts, client::Error> {
+    let mut verdicts = LogVerdicts::new();
     // A broker sends the first partition's batch whatever its size is. It may cut the others, which are then requested again.
     while let Some(first) = open.keys().next().cloned() {
         let response = client.at(leader, FETCH_BY_NAME, &fetch(&open)).await?;
@@ -231,11 +263,11 @@ async fn compare_at(
             let verdict = match committed_batches(data.records.unwrap_or_default(), end) {
                 Ok(theirs) if theirs.is_empty() && (partition != first || is_throttled) => continue,
                 Ok(theirs) => match compare(ours, &theirs) {
-                    Comparison::Equal => Ok(complete_at_ms(ours.header(), &theirs, end)),
-                    Comparison::Gone => Err(format!(
+                    RecordComparison::Equal => Ok(complete_at_ms(ours.header(), &theirs, end)),
+                    RecordComparison::Gone => Err(format!(
                         "has a record at offset {offset} that the source does not have"
                     )),
-                    Comparison::Different(_) => {
+                    RecordComparison::Different(_) => {
                         Err(format!("has another record at offset {offset} than the source"))
                     }
                 },
@@ -252,9 +284,9 @@ async fn compare_at(
     Ok(verdicts)
 }
 
-/// The time after which the source has written what a log lacks. `last` is its last batch, and `theirs` are the source's from there on.
+/// Returns the time after which the source has written what a log lacks. `last` is its last batch, and `theirs` are the source's from there on.
 ///
-/// In a failback the source's seal follows, which has the time of the failover. A partition may have been idle for long before that.
+/// If sordini 0.5.0 has stopped the source's mirror, a marker follows, which has the time of the failover.
 fn complete_at_ms(last: &BatchHeader, theirs: &[Batch], source_end: i64) -> i64 {
     if source_end <= last.next_offset() {
         return i64::MAX;

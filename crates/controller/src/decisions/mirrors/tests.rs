@@ -109,7 +109,6 @@ fn a_takeover_needs_the_compared_epochs_and_clears_the_marks() {
         let (source_topic_id, complete_at_ms) = (Uuid::max(), NOW - 1);
         start("a", Some(TopicTakeover { topic_id, source_topic_id, leader_epochs, complete_at_ms }))
     };
-    assert_eq!(cluster.change(takeover(&[0, 0])), Err(RefusalCause::InvalidRequest));
     cluster.change(stop("a")).unwrap();
     assert_eq!(cluster.entry("a").marks.len(), 1);
     assert_eq!(cluster.change(takeover(&[1, 0])), Err(RefusalCause::FencedLeaderEpoch));
@@ -119,6 +118,28 @@ fn a_takeover_needs_the_compared_epochs_and_clears_the_marks() {
     assert!(entry.is_mirroring() && entry.marks.is_empty() && entry.source_topic_id.is_max());
     assert_eq!((entry.complete_at_ms, entry.started_at_ms), (NOW - 1, NOW));
     assert_eq!(cluster.epochs("a"), [2, 2]);
+}
+
+#[test]
+fn a_copy_gets_another_source_without_a_stop_but_only_from_its_own_mirror() {
+    let mut cluster = Cluster::mirroring(&[("a", 1)]);
+    let takeovers = vec![TopicTakeover {
+        topic_id: cluster.topic("a").id,
+        source_topic_id: Uuid::max(),
+        leader_epochs: vec![0],
+        complete_at_ms: NOW,
+    }];
+    let start_by = |mirror: &str| MirrorChange::Start {
+        mirror: mirror.to_owned(),
+        pattern: MirrorPattern::new("a", None).unwrap(),
+        takeovers: takeovers.clone(),
+    };
+    let connection = MirrorConnection::default();
+    cluster.change(MirrorChange::Create { mirror: "other".to_owned(), connection }).unwrap();
+    assert_eq!(cluster.change(start_by("other")), Err(RefusalCause::InvalidRequest));
+    cluster.change(start_by("dr")).unwrap();
+    assert!(cluster.entry("a").is_mirroring() && cluster.entry("a").source_topic_id.is_max());
+    assert_eq!(cluster.epochs("a"), [1]);
 }
 
 #[test]
