@@ -238,6 +238,7 @@ pub struct Config {
 
     /// How delegation tokens are made; `None`: not at all.
     pub delegation_tokens: Option<Arc<DelegationTokens>>,
+    pub mirror_secret: Option<security::sasl::Secret>,
 
     /// `sordini.worker.cpus`; `None` stands for all CPUs that the process may use.
     pub worker_cpus: Option<usize>,
@@ -372,6 +373,17 @@ impl Config {
             ResourceKind::Group => table::find(table::GROUP, name),
             ResourceKind::ClientMetrics => table::find(table::CLIENT_METRICS, name),
         }
+    }
+
+    /// The names of all keys of this kind of resource.
+    pub fn key_names(kind: ResourceKind) -> Vec<&'static str> {
+        let table = match kind {
+            ResourceKind::Topic => table::TOPIC,
+            ResourceKind::Broker => return table::broker_keys().map(|key| key.name).collect(),
+            ResourceKind::Group => table::GROUP,
+            ResourceKind::ClientMetrics => table::CLIENT_METRICS,
+        };
+        table.iter().map(|key| key.name).collect()
     }
 
     fn resolve<'a>(&'a self, overrides: &'a BTreeMap<String, String>) -> ResolvedValues<'a> {
@@ -551,6 +563,9 @@ impl Config {
             ),
 
             delegation_tokens: tokens::read(read),
+            mirror_secret: read
+                .optional_text("sordini.mirror.secret")
+                .map(security::sasl::Secret::new),
 
             settings: Settings::default(),
             warnings: Vec::new(),

@@ -903,6 +903,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "Whether metrics are served with TLS: with the stores of listener.name.metrics.ssl.*, else with those of ssl.*.";
     "sordini.min.replication.factor": Int = "1", Between(1, 32_767), ClusterWide;
         "The least replication factor of new partitions, and the least to which a factor can be lowered. New internal topics are exempt.";
+    "sordini.mirror.secret": Password = null, Any, ReadOnly;
+        "The secret that encrypts the passwords of mirrors in the metadata. It is the same on all brokers; a single broker needs none.";
     "sordini.registry.compatibility.level": String = "BACKWARD", OneOfAnyCase(&[
         "NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE",
     ]), ReadOnly;
