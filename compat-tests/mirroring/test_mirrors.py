@@ -33,6 +33,7 @@ SETTINGS = KAFKA_ALONE | {
 }
 WITHOUT_KRAFT = dict.fromkeys(("node.id", "process.roles", "controller.listener.names", "advertised.listeners"))
 ZOOKEEPER = ROOT / "scripts/zookeeper"
+READER = "mirroring/reader"
 # A JVM can need this long for its start on a busy machine.
 TIMEOUT_S = 180
 
@@ -144,15 +145,14 @@ class Site:
         self.mirror("--stop", "--topics", ".*", *options)
 
 
-class Client:
-    """A client of the campaign with one producer. exactly_once/judge/clients.go describes its commands and its reports."""
+class Reader:
+    """A process that reads a topic. exactly_once/judge/clients.go describes its reports."""
 
-    def __init__(self, site: Site, name: str) -> None:
+    def __init__(self, site: Site, name: str, command: list[Any]) -> None:
         self.site, self.name = site, name
         self.reports: list[list[str]] = []
-        workload = "acks-all" if name == "kafka-go" else "offsets"
         self.process = site.spawn(
-            name, [TESTS / PROGRAM, name, f"{workload} {name}-writer 200"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1,
+            name, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=1,
             env=os.environ | {"BOOTSTRAP": site.address, "REPLICAS": "1", "TRACE": "", "COMPAT_CACHE": str(CACHE)})
         self.listener = threading.Thread(target=self.listen, daemon=True)
         self.listener.start()
@@ -162,9 +162,6 @@ class Client:
         with contextlib.suppress(ValueError):
             for line in self.process.stdout:
                 self.reports.append(line.split())
-
-    def tell(self, command: str) -> None:
-        print(command, file=self.process.stdin)
 
     def reported(self, kind: str) -> list[list[str]]:
         return [words[1:] for words in list(self.reports) if words[:1] == [kind]]
@@ -179,7 +176,18 @@ class Client:
 
     def check_reading(self, expected: list[str]) -> None:
         self.until("reads to the end", lambda: bool(self.reported("done")))
-        check_equal(f"{self.name} reads across the gaps and the seal", [" ".join(it) for it in self.reported("read")], expected)
+        check_equal(f"{self.name} reads each record once, and nothing else", [" ".join(it) for it in self.reported("read")], expected)
+
+
+class Client(Reader):
+    """A client of the campaign with one producer. exactly_once/judge/clients.go describes its commands."""
+
+    def __init__(self, site: Site, name: str) -> None:
+        workload = "acks-all" if name == "kafka-go" else "offsets"
+        super().__init__(site, name, [TESTS / PROGRAM, name, f"{workload} {name}-writer 200"])
+
+    def tell(self, command: str) -> None:
+        print(command, file=self.process.stdin)
 
     def check_writing(self, copied_count: int) -> None:
         """The client's topic has the copied records and the acknowledged ones, and its group gets exactly those."""
@@ -196,44 +204,73 @@ class Client:
         return {f"{index} {offset}" for _, index, first, end in self.reported("consumed") for offset in range(int(first), int(end))}
 
 
-def test_eight_clients(processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
-    prepare(PROGRAM)
+@pytest.mark.parametrize("is_drained", [False, True], ids=["disaster", "drain"])
+def test_readers(is_drained: bool, processes: contextlib.ExitStack, directory: pathlib.Path) -> None:
+    prepare(PROGRAM, READER)
     source, copy = Site(processes, directory, "source"), Site(processes, directory, "copy")
-    # The clients' command `read` has this topic's name built in. The source's producers take the ids that the clients get later.
+    # The clients' command `read` has this topic's name built in.
     topic = "compacted"
     source.create_topic(topic, 1)
     for name in CLIENTS:
         source.write(f"{name}.0", range(20))
     source.write(topic, range(10))
+    statements = ["CREATE TABLE orders (id INT)", "ALTER TABLE orders ADD price INT"]
+    schema_history(source, *statements)
     copy.copy(source)
     copy.await_recovery_point()
+    offsets, end = drain(source, copy, topic) if is_drained else lose_source(source, copy, topic)
 
+    check_equal("Debezium recovers its schema history", schema_history(copy), statements)
+    clients = [Client(copy, name) for name in CLIENTS]
+    for client in clients:
+        client.tell(f"read {end + 1}")
+    readers = [*clients, Reader(copy, "rskafka", [TESTS / READER, "rskafka", copy.address, topic, str(end + 1)])]
+    # Each reader first meets the end of the copy, as after a real failover.
+    for reader in readers:
+        reader.await_record(str(offsets[-1]))
+    copy.write(topic, ["new", "last"])
+    for reader in readers:
+        reader.check_reading([*(f"{offset} {offset}" for offset in offsets), f"{end} new"])
+    for client in clients:
+        client.check_writing(20)
+    require_clean_logs([copy.node])
+
+
+def schema_history(site: Site, *statements: str) -> list[str]:
+    """Stores the statements in Debezium's schema history. Without any, returns those that Debezium recovers."""
+    done = subprocess.run([TESTS / READER, "debezium", site.address, *statements], env=os.environ | {"COMPAT_CACHE": str(CACHE)},
+                          text=True, capture_output=True, check=False, timeout=TIMEOUT_S)
+    if done.returncode:
+        raise Failure(f"Debezium's schema history has failed: {done.stderr}")
+    return done.stdout.splitlines()
+
+
+def drain(source: Site, copy: Site, topic: str) -> tuple[list[int], int]:
+    """Drains the mirror after a deletion that it has missed. Returns the offsets of the copy's records, and its end."""
+    miss_deletion(source, copy, topic, range(10, 30), 20)
+    copy.stop_mirror("--drain")
+    return list(range(20, 30)), 30
+
+
+def lose_source(source: Site, copy: Site, topic: str) -> tuple[list[int], int]:
+    """Stops the mirror with one gap between records, and one at the end. Returns the offsets of the copy's records, and its end."""
     # An open transaction holds the mirror's deletions back, so that the gaps stay behind the older records.
     holder = source.spawn_producer("open", "transactional.id=open")
     print("x\n" * 5000, file=holder.stdin, flush=True)
     source.until("a transaction is open", lambda: source.node.has_in_log("open-*", "x"))
-    # The first gap lies between records, and the second right before the seal.
-    for written, start_offset in ((range(10, 30), 20), (range(30, 40), 40)):
-        copy.kill()
-        source.write(topic, written, "-X", "batch.num.messages=5")
-        source.delete_records(topic, start_offset)
-        copy.start(copy.node)
-        copy.await_end_offset(topic, written.stop)
+    miss_deletion(source, copy, topic, range(10, 30), 20)
+    miss_deletion(source, copy, topic, range(30, 40), 40)
     source.kill()
     copy.stop_mirror()
+    return [*range(10), *range(20, 30)], 40
 
-    expected = [f"{offset} {offset}" for offset in (*range(10), *range(20, 30))]
-    clients = [Client(copy, name) for name in CLIENTS]
-    for client in clients:
-        client.tell("read 42")
-    # Each reader first meets the seal at the end of the log, as after a real failover.
-    for client in clients:
-        client.await_record("29")
-    copy.write(topic, ["new", "last"])
-    for client in clients:
-        client.check_reading([*expected, "41 new"])
-        client.check_writing(20)
-    require_clean_logs([copy.node])
+
+def miss_deletion(source: Site, copy: Site, topic: str, written: range, start_offset: int) -> None:
+    copy.kill()
+    source.write(topic, written, "-X", "batch.num.messages=5")
+    source.delete_records(topic, start_offset)
+    copy.start(copy.node)
+    copy.await_end_offset(topic, written.stop)
 
 
 @pytest.mark.parametrize("release", ["4.4.0", "3.9.1", "2.8.2"])

@@ -74,9 +74,9 @@ func consume() {
 			JoinGroupBackoff: time.Second, SessionTimeout: 6 * time.Second,
 		})
 		for subscription.Err() == nil {
-			if record, err := member.ReadMessage(subscription); err == nil && !isMirrorMarker(record) {
+			if record, err := member.ReadMessage(subscription); err == nil {
 				fmt.Println("consumed", record.Topic, record.Partition, record.Offset, record.Offset+1)
-			} else if err != nil && subscription.Err() == nil {
+			} else if subscription.Err() == nil {
 				harness.Tolerate("member", err,
 					kafka.NotCoordinatorForGroup, kafka.GroupCoordinatorNotAvailable, kafka.GroupLoadInProgress, kafka.LeaderNotAvailable,
 					// A rebalance cancels the reader's attempt to connect.
@@ -91,14 +91,11 @@ func readCompacted(yield func(int64, []byte) bool) {
 	reader := newReader(kafka.ReaderConfig{Topic: harness.CompactedTopic})
 	defer reader.Close()
 	for {
-		if record := Must(reader.ReadMessage(always)); !isMirrorMarker(record) && !yield(record.Offset, record.Value) {
+		if record := Must(reader.ReadMessage(always)); !yield(record.Offset, record.Value) {
 			return
 		}
 	}
 }
-
-// isMirrorMarker is the filter that docs/mirroring.md advises, because a reader skips no control record.
-func isMirrorMarker(record kafka.Message) bool { return string(record.Key) == "\x00\x00\x00\x07" }
 
 func newReader(config kafka.ReaderConfig) *kafka.Reader {
 	// A rebalance and Close wait for the pending fetch, which would take up to 10 s.
