@@ -106,7 +106,7 @@ fn a_decoded_record_is_edited_and_written_where_its_schema_has_another_id() {
 
     target.succeeds(
         "produce --topic t --json REGISTRY",
-        r#"{"value": {"item": "cap", "sum": 12.5}}"#,
+        r#"{"value": {"item": "cap", "sum": 12.5}, "timestamp": 1}"#,
     );
     assert_eq!(target.read("t", 0)[2].2, Some(sale(2, "cap")));
 }
@@ -381,7 +381,7 @@ impl Shell {
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "{response:?}");
     }
 
-    /// Reads a partition that is not empty, and fits into one response.
+    /// Reads a partition that is not empty, and fits into one segment and one response.
     fn read(&self, topic: &str, partition: i32) -> Vec<Record> {
         let mut response = self.0.client().fetch(topic, partition, 0);
         let batches =
