@@ -69,8 +69,10 @@ fn a_person_is_told_how_many_records_a_shorter_retention_deletes() {
         ("table", "cleanup.policy", "compact"),
         ("own", "retention.ms", "-1"),
     ] {
-        broker.client().create_topic_with(topic, 1, &[(key, value)]);
+        // A compacted topic would refuse these records, which have no key.
+        broker.client().create_topic(topic, 1);
         broker.client().produce(topic, 0, batch(&["a", "b", "c"]));
+        succeeds(&broker, &format!("configs --alter --topic {topic} --add-config {key}={value}"));
     }
     let alter = |rest: &str, reply| typed(&broker, &format!("configs --alter {rest}"), reply);
     let check_declined = |rest: &str, topic: &str| {
