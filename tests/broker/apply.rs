@@ -3,6 +3,7 @@
 use std::{fs, net::SocketAddr, process::Command};
 
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 use crate::{
     accounts::relay,
@@ -309,7 +310,11 @@ fn a_change_that_can_lose_records_needs_a_consent_for_its_topic() {
 
 #[test]
 fn a_run_that_is_cut_off_after_any_request_can_be_finished_or_undone() {
-    let site = Site::start(&[]);
+    // The broker advertises a port that refuses connections, or the tool would go on there when the relay has closed.
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let advertised = format!("PLAINTEXT://{}", closed.local_addr().unwrap());
+    let site = Site::start(&[("advertised.listeners", &advertised)]);
     let file = |name: &str| {
         format!(
             "topics: [{{name: {name}}}]\ngroups: [{{name: {name}, settings: {{consumer.session.timeout.ms: 50s}}}}]"
@@ -318,7 +323,7 @@ fn a_run_that_is_cut_off_after_any_request_can_be_finished_or_undone() {
     let flags = "--prune --consent .*";
     let reach = |name: &str| {
         site.applied(&file(name), flags);
-        site.state()
+        site.ok("export --only topics,groups") + &site.ok("configs --describe --entity-type users")
     };
     let ends = [("new", reach("new")), ("old", reach("old"))];
     // The first requests only read.
@@ -326,13 +331,8 @@ fn a_run_that_is_cut_off_after_any_request_can_be_finished_or_undone() {
         for (name, state) in &ends {
             site.applied(&file("old"), flags);
             site.write("cluster.yaml", &file("new"));
-            if run(
-                &site.home,
-                &format!("apply cluster.yaml {flags}"),
-                relay(site.broker.address, count),
-            )
-            .0 == 0
-            {
+            let cut_off = relay(site.broker.address, count);
+            if run(&site.home, &format!("apply cluster.yaml {flags}"), cut_off).0 == 0 {
                 return assert!(15 < count, "{count}");
             }
             assert_eq!(reach(name), *state, "after {count} requests");
@@ -351,7 +351,7 @@ fn schemas_keep_their_ids_and_versions_in_another_registry() {
         http.register("free", "AVRO", schema);
     }
     http.call("DELETE", "/subjects/free/versions/2", "");
-    http.register("z/inner", "PROTOBUF", "syntax = \"proto3\"; message Inner {}");
+    http.register("z%2Finner", "PROTOBUF", "syntax = \"proto3\"; message Inner {}");
     http.register(":.dev:free", "JSON", r#"{"type": "object"}"#);
     let outer = r#"{"schemaType": "PROTOBUF", "schema": "syntax = 'proto3'; import 'i.proto'; message Outer { Inner i = 1; }",
         "references": [{"name": "i.proto", "subject": "z/inner", "version": 1}], "metadata": {"properties": {"owner": "1"}}}"#;

@@ -3,14 +3,9 @@
 //! The command line passes over words and options that have no effect, as Kafka's tool does. No operator watches while a file is applied,
 //! so they are errors here.
 
-use std::net::IpAddr;
-
 use clap::{Args, Command, FromArgMatches};
 use regex::regex;
-use security::{
-    acl::{Acl, AclFields, PatternType, ResourceType, WILDCARD},
-    escape::is_special,
-};
+use security::names::is_invisible;
 
 use super::{AclBinding, AclsOptions, bindings};
 use crate::ToolError;
@@ -61,18 +56,8 @@ pub(crate) fn parse(line: &str, user: &str) -> Result<Vec<AclBinding>, String> {
         _ => "the line is invalid".to_owned(),
     })?;
     let acls: Vec<_> = by_resource.iter().flat_map(bindings).collect();
-    acls.iter().try_for_each(check_match)?;
+    acls.iter().try_for_each(AclBinding::check)?;
     Ok(acls)
-}
-
-/// Whether `c` is a character that makes a name differ from how it looks. Such characters come with text from web pages and word
-/// processors.
-pub(crate) fn is_invisible(c: char) -> bool {
-    is_special(c)
-        || matches!(
-            c,
-            '\u{a0}' | '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202f}' | '\u{2060}'
-        )
 }
 
 fn options(words: &[String]) -> Result<AclsOptions, String> {
@@ -105,8 +90,10 @@ fn options(words: &[String]) -> Result<AclsOptions, String> {
 fn respell(command: &Command, words: &[String]) -> Result<Vec<String>, String> {
     let find = |word: &str| {
         let name = word.strip_prefix("--").or(word.strip_prefix('-'))?.split('=').next()?;
+        // A line names no cluster, and that option would make `--cluster` ambiguous.
         let all = command
             .get_arguments()
+            .filter(|it| it.get_long() != Some("cluster-name"))
             .filter_map(|it| Some((it.get_long()?, it.get_action().takes_values())));
         let mut similar = all.filter(|(long, _)| {
             *long == name || (word.starts_with("--") && long.starts_with(name))
@@ -191,37 +178,5 @@ fn check_count(options: &AclsOptions) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!("the line makes more than {ACLS_MAX} ACLs"))
-    }
-}
-
-/// Refuses an ACL that cannot match the requests that its author means.
-fn check_match(AclBinding { resource, entry }: &AclBinding) -> Result<(), String> {
-    let name = resource.name.as_deref().unwrap_or_default();
-    let host = &*entry.host;
-    let acl = Acl::new(&AclFields {
-        resource_type: resource.kind.0,
-        pattern_type: resource.pattern_type.0,
-        name,
-        principal: &entry.principal,
-        host,
-        operation: entry.operation.0,
-        permission: entry.permission.0,
-    });
-    if host != WILDCARD && host.parse::<IpAddr>().is_err() && !acl.has_range() {
-        Err(format!(
-            "the host {host} is neither an IP address nor a range. Names are never resolved."
-        ))
-    } else if name == WILDCARD && resource.pattern_type == PatternType::LITERAL {
-        Ok(())
-    } else if name.ends_with(WILDCARD) {
-        Err(format!(
-            "{name} is not a pattern. Write a literal * for all names, or a prefix with --resource-pattern-type prefixed."
-        ))
-    } else if resource.kind == ResourceType::TOPIC && name.contains([',', ';', '#']) {
-        Err(format!(
-            "no topic can be named {name}. Repeat --topic for each topic, and put a space before a comment."
-        ))
-    } else {
-        Ok(())
     }
 }

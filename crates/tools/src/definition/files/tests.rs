@@ -62,7 +62,6 @@ subjects:
             version: 2
         schema: |
           syntax = "proto3";
-
           message B {}
 "#;
 
