@@ -5,18 +5,23 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use network::peer::Peer;
 use protocol::error::ErrorCode;
 use uuid::Uuid;
 
 use crate::{
-    BrokerError, Client, Error, METADATA, TopicPartition, broker_addresses, metadata_request,
-    refused,
+    BrokerDialer, BrokerError, Client, Error, METADATA, TopicPartition, broker_addresses,
+    metadata_request, refused,
 };
 
 /// How long [`Client::leaders_in_turn`] stays with one broker.
 const TURN: Duration = Duration::from_secs(15);
+
+/// While a broker does not respond, [`Client::leaders_in_turn`] tries one more at this interval, up to [`EXTRA_ATTEMPTS_MAX`].
+const EXTRA_ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
+const EXTRA_ATTEMPTS_MAX: u32 = 3;
 
 /// The most brokers that take turns with the bootstrap servers.
 const BROKERS_IN_TURN_MAX: usize = 8;
@@ -98,27 +103,43 @@ impl Client {
         self.leaders(&topics).await
     }
 
-    /// Like [`Self::leaders`], for a caller that keeps running. It makes one attempt at one broker.
+    /// Like [`Self::leaders`], for a caller that keeps running. It fails with the first broker that it tries.
     ///
     /// A broker that is cut off from its controller keeps responding with old metadata. The client therefore moves on to the next broker
-    /// after a while, and not only after an error.
+    /// after a while, and not only after an error. A frozen broker gives no error for long, so others are tried meanwhile.
     pub async fn leaders_in_turn(&mut self, topics: &[&str]) -> Result<LeaderMap, Error> {
         let now = Instant::now();
         let open = self.any_broker.take().filter(|_| now < self.turn_ends_at);
-        let mut peer = match open.and_then(Peer::if_open) {
-            Some(peer) => peer,
-            None => {
-                let position = self.turn % self.address_count();
-                (self.turn, self.turn_ends_at) = (self.turn.wrapping_add(1), now + TURN);
-                let next = self.servers.iter().chain(self.addresses.values()).nth(position);
-                let address = next.ok_or_else(|| Error::Address(String::new()))?;
-                self.dialer.connect(address).await.map_err(Error::Bootstrap)?
+        let open = open.and_then(Peer::if_open);
+        let position = self.turn % self.address_count();
+        if open.is_none() {
+            (self.turn, self.turn_ends_at) = (self.turn.wrapping_add(1), now + TURN);
+        }
+        let mut addresses = Vec::from_iter(self.servers.iter().chain(self.addresses.values()));
+        addresses.rotate_left(position);
+        let first = open.as_ref().map_or(addresses[0].as_str(), Peer::address).to_owned();
+        addresses.retain(|it| **it != first);
+        let (dialer, request) = (&*self.dialer, &metadata_request(Some(topics)));
+        let mut others = FuturesUnordered::new();
+        for (address, number) in addresses.into_iter().zip(1..=EXTRA_ATTEMPTS_MAX) {
+            let address = address.clone();
+            others.push(async move {
+                tokio::time::sleep(EXTRA_ATTEMPT_INTERVAL * number).await;
+                look_up(dialer, None, &address, request).await
+            });
+        }
+        let other_success = async move {
+            loop {
+                if let Ok(found) = others.next().await? {
+                    return Some(found);
+                }
             }
         };
-        let version = peer.version::<MetadataRequest>(METADATA)?;
-        let request = metadata_request(Some(topics));
-        // A broker responds from memory, so one that takes longer than a connection may take is frozen.
-        let response = peer.call(version, &request, self.dialer.connect_timeout).await?;
+        let (peer, response) = tokio::select! {
+            biased;
+            found = look_up(dialer, open, &first, request) => found?,
+            Some(found) = other_success => found,
+        };
         self.any_broker = Some(peer);
         let leaders = LeaderMap::new(&response);
         let brokers = leaders.addresses.iter().take(BROKERS_IN_TURN_MAX);
@@ -130,6 +151,23 @@ impl Client {
     pub fn address_count(&self) -> usize {
         self.servers.len() + self.addresses.len()
     }
+}
+
+/// Sends `request` on the connection `open`, or else on a new one to `address`. Returns the connection with the response.
+async fn look_up(
+    dialer: &BrokerDialer,
+    open: Option<Peer>,
+    address: &str,
+    request: &MetadataRequest,
+) -> Result<(Peer, MetadataResponse), Error> {
+    let mut peer = match open {
+        Some(peer) => peer,
+        None => dialer.connect(address).await.map_err(Error::Bootstrap)?,
+    };
+    let version = peer.version::<MetadataRequest>(METADATA)?;
+    // A broker responds from memory, so one that takes longer than a connection may take is frozen.
+    let response = peer.call(version, request, dialer.connect_timeout).await?;
+    Ok((peer, response))
 }
 
 /// The error for a partition that does not exist.
