@@ -2,8 +2,12 @@
 
 mod failover;
 mod faults;
+mod rounds;
 mod security;
+mod settings;
 mod site;
+mod sources;
+mod stopped_copies;
 mod storage;
 mod traffic;
 
@@ -144,13 +148,14 @@ fn neither_the_offsets_of_groups_nor_start_offsets_overtake_records() {
     until_equal(|| copy.offsets("t", 0), 3..3);
 }
 
-/// The gap is the one offset of a marker, which leaves no room for an abort marker and a reset.
+/// The gap is the one offset of a marker, which leaves no room for the abort markers of two transactions.
 #[test]
 fn records_before_a_short_gap_stay_until_the_other_partitions_have_caught_up() {
     let (source, mut copy) = with_topic();
     source.client().create_topic("output", 1);
     let mut first_stage = Transactions::begin(&source.bootstrap(), "first", "t");
     first_stage.write_record();
+    Transactions::begin(&source.bootstrap(), "other", "t").write_record();
     copy.copy(&source, "t,output");
     copy.until_copied(&source, "t", 0);
 
@@ -158,14 +163,14 @@ fn records_before_a_short_gap_stay_until_the_other_partitions_have_caught_up() {
     first_stage.end();
     let mut second_stage = Transactions::begin(&source.bootstrap(), "second", "output");
     second_stage.write_record();
-    until_equal(|| source.offsets("t", 0), 0..5);
-    source.client().delete_records("t", 5);
+    until_equal(|| source.offsets("t", 0), 0..6);
+    source.client().delete_records("t", 6);
     copy.start(1);
     copy.until_described("/held_back_by", "output-0 has an open transaction");
-    assert_eq!(copy.offsets("t", 0), 0..4);
+    assert_eq!(copy.offsets("t", 0), 0..5);
 
     second_stage.end();
-    until_equal(|| copy.offsets("t", 0), 5..5);
+    until_equal(|| copy.offsets("t", 0), 6..6);
     source.write("t", &["d"]);
     until_equal(|| copy.read("t").join(" "), "d".to_owned());
 }

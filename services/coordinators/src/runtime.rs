@@ -609,7 +609,7 @@ impl<M: StateMachine> ActiveShard<M> {
 }
 
 /// Returns a key's partition by Kafka's rule: the absolute value of its Java `hashCode`, modulo the partition count.
-fn partition_of(key: &str, count: i32) -> i32 {
+pub fn partition_of(key: &str, count: i32) -> i32 {
     let hash = key
         .encode_utf16()
         .fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));

@@ -17,7 +17,6 @@ use protocol::error::ErrorCode;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-pub use super::operations::log_tails::LogTail;
 use super::{
     Mirrors,
     operations::log_tails::read_log_tails,
@@ -25,6 +24,10 @@ use super::{
         commits,
         round::{GroupCommit, NewStart},
     },
+};
+pub use super::{
+    operations::log_tails::LogTail,
+    rounds::{commits::BlockedGroups, round::CopiedOffsets},
 };
 
 /// A broker that takes longer to respond counts as not available.
@@ -35,10 +38,18 @@ own_calls! {
     pub struct ReportMirrorProgress { pub mirror: String } -> Vec<PartitionProgress>;
 
     /// Has a broker report the status of the mirror's rounds. The result is `None` unless that broker runs them.
-    pub struct ReportMirrorRounds { pub(crate) mirror: String } -> Option<RoundStatus>;
+    pub struct ReportMirrorRounds {
+        pub(crate) mirror: String,
+        /// A drain waits for the rounds, so they must be thorough and take no long pauses.
+        #[serde(default)]
+        pub(crate) is_draining: bool,
+    } -> Option<RoundStatus>;
 
-    /// Has the coordinator of these groups commit their offsets.
-    pub struct CommitMirroredOffsets { pub(crate) commits: Vec<GroupCommit> } -> ();
+    /// Has the coordinator of these groups commit their offsets. The result is `None` if no group is blocked, as it always is from 0.5.0.
+    pub struct CommitMirroredOffsets { pub(crate) commits: Vec<GroupCommit> } -> Option<BlockedGroups>;
+
+    /// Has a broker list the offsets that the groups which it coordinates have from the mirror.
+    pub struct ListMirroredOffsets { pub(crate) mirror: String } -> CopiedOffsets;
 
     /// Has the leader of these partitions raise their start offsets.
     pub struct RaiseMirroredStarts { pub(crate) starts: Vec<NewStart> } -> ();
@@ -96,11 +107,18 @@ pub(super) async fn call<C: OwnCall>(
 /// The handlers of the calls. The caller has authorized their sender.
 impl Mirrors {
     pub fn report_rounds(&self, call: &ReportMirrorRounds) -> Option<RoundStatus> {
-        self.rounds.status(&call.mirror)
+        self.rounds.report(call)
     }
 
-    pub async fn commit_offsets(&self, call: CommitMirroredOffsets) -> Result<(), BrokerError> {
-        commits::commit_here(self, &call.commits).await
+    pub async fn commit_offsets(
+        &self,
+        call: CommitMirroredOffsets,
+    ) -> Result<Option<BlockedGroups>, BrokerError> {
+        Ok(Some(commits::commit_here(self, &call.commits).await?).filter(|it| !it.is_empty()))
+    }
+
+    pub fn list_offsets(&self, call: &ListMirroredOffsets) -> Result<CopiedOffsets, BrokerError> {
+        commits::list_copied_here(self, &call.mirror)
     }
 
     pub async fn raise_starts(&self, call: RaiseMirroredStarts) -> Result<(), BrokerError> {

@@ -22,12 +22,21 @@ use cluster::{
 };
 use controller::decisions::mirrors::MirrorChange;
 use host::request::{Context, error::refusal};
-use network::backoff;
+use network::{backoff, run_queue::may_block};
 use protocol::error::ErrorCode;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use super::{Mirrors, nodes, source};
+use super::{
+    Mirrors, credentials, nodes,
+    rounds::{
+        name_scope::{GroupSelection, NameScope},
+        permissions,
+        reader::SourceReader,
+        source_groups,
+    },
+    source,
+};
 
 const DRAIN_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -39,20 +48,20 @@ const SEAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const RECOVERY_POINT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The operations for one request, whose client the caller has authorized.
-pub struct Operations<'a> {
+pub struct MirrorOperations<'a> {
     mirrors: &'a Mirrors,
     ctx: &'a Context,
     timeout_ms: i32,
 }
 
 impl Mirrors {
-    pub fn operations<'a>(&'a self, ctx: &'a Context, timeout_ms: i32) -> Operations<'a> {
-        Operations { mirrors: self, ctx, timeout_ms }
+    pub fn operations<'a>(&'a self, ctx: &'a Context, timeout_ms: i32) -> MirrorOperations<'a> {
+        MirrorOperations { mirrors: self, ctx, timeout_ms }
     }
 }
 
-impl Operations<'_> {
-    /// Also stores a connection that does not work now, because the source may be away, or may get the new password later.
+impl MirrorOperations<'_> {
+    /// Stores a connection, even one that does not work now, because the source may be away, or may get the new password later.
     pub async fn create(
         &self,
         name: String,
@@ -65,22 +74,29 @@ impl Operations<'_> {
             checked.map_err(|why| invalid(format!("{key}: {why}")))?;
         }
         let was_replaced = self.current_image().await?.mirror(&name).is_some();
-        let mirror = Mirror { name, connection: connection.into(), ..Mirror::default() };
+        let host = &self.mirrors.host;
+        let connection = may_block(|| credentials::encrypt(host, connection)).map_err(invalid)?;
+        let mirror = Mirror { name, connection, ..Mirror::default() };
         let connection = mirror.connection.clone();
         self.change(MirrorChange::Create { mirror: mirror.name.clone(), connection }).await?;
-        let probe = self.at_source(async { source::connect(&mirror).await?.brokers().await });
-        let warnings = Vec::from_iter(probe.await.err().map(|it| it.to_string()));
+        let connecting =
+            async { SourceReader::new(&mut source::connect(host, &mirror).await?, |_| ()).await };
+        let warnings = match self.at_source(connecting).await {
+            Ok(mut reader) => self.unmatched_groups(&mut reader, &mirror).await,
+            Err(why) => vec![why.to_string()],
+        };
         Ok(CreatedMirror { was_replaced, warnings })
     }
 
+    /// Returns once the matching topics can be stopped without a loss or a repeat. It fails at once if the source may hide something.
     pub async fn drain(&self, name: &str, topics: &str) -> Result<(), BrokerError> {
         let pattern = pattern(topics, None)?;
-        find(&*self.current_image().await?, name)?;
+        let mirror = find(&*self.current_image().await?, name)?.clone();
         let mut drain = DrainWait::default();
         let mut obstacle = "No round has reported.".to_owned();
         let wait = async {
             loop {
-                let status = self.mirrors.round_status(name).await;
+                let status = self.mirrors.round_status_for_drain(name).await;
                 let image = self.mirrors.host.image();
                 let copies = image.mirrored_topics(name).filter(|it| it.is_mirroring());
                 let names =
@@ -98,7 +114,23 @@ impl Operations<'_> {
                 sleep(DRAIN_INTERVAL).await;
             }
         };
-        self.ctx.within(self.timeout_ms, wait).await.unwrap_or_else(|_| {
+        // The rounds make the same check, so its only purpose here is to spare the operator the wait.
+        let refusal = async {
+            let mut client = source::connect(&self.mirrors.host, &mirror).await.ok()?;
+            let mut reader = SourceReader::new(&mut client, |_| ()).await.ok()?;
+            self.missing_permissions(&mut reader, &mirror, &mirror.rules).await
+        };
+        let outcome = async {
+            tokio::select! {
+                biased;
+                outcome = wait => outcome,
+                Some(why) = refusal => {
+                    let why = format!("The topics cannot be drained, and are still being copied. {why}");
+                    Err(BrokerError::new(ErrorCode::InvalidRequest, why))
+                }
+            }
+        };
+        self.ctx.within(self.timeout_ms, outcome).await.unwrap_or_else(|_| {
             let why = format!(
                 "The topics were not drained in time, and are still being copied. {obstacle}"
             );
@@ -118,14 +150,21 @@ impl Operations<'_> {
             return Err(BrokerError::new(ErrorCode::InvalidRequest, why));
         }
         // Later rounds leave the stopped topics out, so only a recovery point from before the stop holds for them.
-        let mut recovery_point_ms = None;
+        let (mut recovery_point_ms, mut warnings) = (None, Vec::new());
         if matching().any(|it| it.is_mirroring()) {
             let status = timeout(RECOVERY_POINT_TIMEOUT, self.mirrors.round_status(name)).await;
-            recovery_point_ms = status.map_or(mirror.recovery_point_ms, |it| it.recovery_point_ms);
+            recovery_point_ms = mirror.recovery_point_ms;
+            if let Ok(status) = status {
+                (recovery_point_ms, warnings) = (status.recovery_point_ms, status.warnings);
+            }
         }
         self.change(MirrorChange::Stop { mirror: name.to_owned(), pattern: pattern.clone() })
             .await?;
-        Ok(MirrorDescription { recovery_point_ms, ..self.wait_for_seals(mirror, &pattern).await })
+        Ok(MirrorDescription {
+            recovery_point_ms,
+            warnings,
+            ..self.wait_for_seals(mirror, &pattern).await
+        })
     }
 
     /// The controller cannot see the seals, and Apache Kafka, which has no mirrors, must not meet a log that lacks its seal.
@@ -152,21 +191,63 @@ impl Operations<'_> {
         Ok(MirrorDescription {
             recovery_point_ms: status.recovery_point_ms,
             obstacle: status.obstacle,
+            warnings: status.warnings,
             ..description::describe(&image, find(&image, name)?, &progress, |_| true)
         })
     }
 
-    pub fn list(&self) -> Vec<MirrorSummary> {
+    pub async fn list(&self) -> Vec<MirrorSummary> {
         let image = self.mirrors.host.image();
-        image.mirrors().map(|it| description::summarize(&image, it)).collect()
+        let mut statuses = Vec::new();
+        for mirror in image.mirrors() {
+            statuses.push(self.mirrors.round_status(&mirror.name));
+        }
+        let statuses = futures_util::future::join_all(statuses).await;
+        let now = network::clock::now();
+        let mirrors = image.mirrors().zip(statuses);
+        mirrors.map(|(it, status)| description::summarize(&image, it, status, now)).collect()
     }
 
-    /// The source's id for each of these topics that is being copied, by our id.
+    /// Returns the source's id for each of these topics that is being copied, by our id.
     pub fn origins(&self, topic_ids: &[Uuid]) -> BTreeMap<Uuid, Uuid> {
         let image = self.mirrors.host.image();
         let entries = topic_ids.iter().filter_map(|id| image.mirrored_topic(*id));
         let copies = entries.filter(|it| it.is_mirroring() && self.ctx.access.sees_topic(&it.name));
         copies.map(|it| (it.topic_id, it.source_topic_id)).collect()
+    }
+
+    /// Returns the time of the stop for each of these topics that is a stopped copy, by the id of its source.
+    pub fn stop_times(&self, topic_ids: &[Uuid]) -> BTreeMap<Uuid, i64> {
+        let image = self.mirrors.host.image();
+        let entries = topic_ids.iter().filter_map(|id| image.mirrored_topic(*id));
+        let visible = entries.filter(|it| self.ctx.access.sees_topic(&it.name));
+        BTreeMap::from_iter(visible.filter_map(|it| match it.state {
+            cluster::mirrors::MirrorState::Stopped { at_ms, .. } => {
+                Some((it.source_topic_id, at_ms))
+            }
+            cluster::mirrors::MirrorState::Mirroring => None,
+        }))
+    }
+
+    /// Returns sentences about the permissions that the mirror's user lacks for its groups and for the topics that `rules` select. A source
+    /// that does not respond counts as granting them, because the rounds repeat the check.
+    async fn missing_permissions(
+        &self,
+        reader: &mut SourceReader,
+        mirror: &Mirror,
+        rules: &[MirrorRule],
+    ) -> Option<String> {
+        let (topics, groups) = (NameScope::of_topics(rules), GroupSelection::of(mirror).ok()?);
+        let checking = permissions::check(reader, &topics, &groups);
+        let missing = self.ctx.within(self.timeout_ms / 2, checking).await.ok()?.ok()?.missing;
+        (!missing.is_empty()).then(|| missing.join(" "))
+    }
+
+    /// Returns a warning if `groups.include` matches no group of the source.
+    async fn unmatched_groups(&self, reader: &mut SourceReader, mirror: &Mirror) -> Vec<String> {
+        let Ok(groups) = GroupSelection::of(mirror) else { return Vec::new() };
+        let checking = source_groups::check_for_match(reader, &groups);
+        Vec::from_iter(self.ctx.within(self.timeout_ms / 2, checking).await.ok().flatten())
     }
 
     /// Returns the last state of the matching topics, also if the time is up.

@@ -4,25 +4,34 @@
 //! start offset in A would lose it too. The broker that coordinates a group of the mirror's name therefore repeats these steps:
 //!
 //! 1. Read the source's start offsets. The time of this step becomes the *recovery point*.
-//! 2. Read the offsets of its groups ([`source_groups`]).
+//! 2. Read the offsets of its groups ([`source_groups`]), and check that none lacks a coordinator ([`source_coordinators`]).
 //! 3. Read the metadata from every broker ([`topology`]). Begin again if this cluster lacks a topic or a partition ([`discovery`]).
-//! 4. Read the high watermarks.
+//! 4. Read the high watermarks, and then copy the settings.
 //! 5. Wait until our last stable offsets have reached them, and each partition has been compared in the source's epoch ([`round`]).
 //! 6. Commit the offsets, and then raise our start offsets ([`commits`]).
 //!
 //! No partition is left out and no offset is clamped, so one partition that cannot be copied holds the recovery point of its whole mirror.
 //! Two brokers may run the rounds during an election. That can repeat work and cannot skip any, since each waits for the records.
+//!
+//! A source hides what the mirror's user may not describe. Each group or topic that may be missing for that reason ([`permissions`]), and
+//! each group that is in use here, is named in a warning and keeps a drain from ending.
 
 pub(super) mod commits;
 mod discovery;
-mod reader;
+pub(super) mod name_scope;
+pub(super) mod permissions;
+pub(super) mod reader;
 pub(super) mod round;
 mod runner;
-mod settings;
-mod source_groups;
+mod source_coordinators;
+pub(super) mod source_groups;
 mod topology;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use client::mirrors::RoundStatus;
 use cluster::{ClusterImage, mirrors::Mirror};
@@ -35,7 +44,7 @@ use protocol::topic_name::OFFSETS;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use self::runner::Runner;
+use self::runner::RoundRunner;
 use super::{
     Mirrors,
     nodes::{self, ReportMirrorRounds},
@@ -44,24 +53,45 @@ use super::{
 /// The pause between two attempts to create `__consumer_offsets`.
 const CREATION_BACKOFF: Duration = Duration::from_secs(5);
 
-pub(super) struct Rounds {
+/// A drain counts as under way for so long after it has queried the status.
+const DRAIN_QUERY_VALIDITY: Duration = Duration::from_secs(5);
+
+/// This broker's part in the rounds of all mirrors.
+pub(super) struct MirrorRounds {
     groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
     shares: Arc<ShareService>,
-    /// The mirrors whose rounds run on this broker.
-    statuses: Mutex<BTreeMap<String, RoundStatus>>,
+    /// The mirrors whose rounds run on this broker, by name.
+    runs: Arc<Mutex<BTreeMap<String, MirrorRun>>>,
 }
 
-impl Rounds {
+/// The state that a mirror's runner shares with the operator's calls.
+#[derive(Default)]
+struct MirrorRun {
+    status: RoundStatus,
+    drain_queried_at: Option<Instant>,
+}
+
+impl MirrorRounds {
     pub(super) fn new(
         groups: &Arc<CoordinatorRuntime<GroupCoordinator>>,
         shares: &Arc<ShareService>,
     ) -> Self {
-        Self { groups: Arc::clone(groups), shares: Arc::clone(shares), statuses: Mutex::default() }
+        Self { groups: Arc::clone(groups), shares: Arc::clone(shares), runs: Arc::default() }
     }
 
-    /// `None` unless the mirror's rounds run on this broker.
-    pub(super) fn status(&self, mirror: &str) -> Option<RoundStatus> {
-        self.statuses.lock().get(mirror).cloned()
+    /// Returns `None` unless the mirror's rounds run on this broker.
+    pub(super) fn report(&self, call: &ReportMirrorRounds) -> Option<RoundStatus> {
+        let mut runs = self.runs.lock();
+        let run = runs.get_mut(&call.mirror)?;
+        if call.is_draining {
+            run.drain_queried_at = Some(Instant::now());
+        }
+        Some(run.status.clone())
+    }
+
+    fn is_draining(&self, mirror: &str) -> bool {
+        let queried_at = self.runs.lock().get(mirror).and_then(|it| it.drain_queried_at);
+        queried_at.is_some_and(|it| it.elapsed() < DRAIN_QUERY_VALIDITY)
     }
 
     fn belong_here(&self, mirror: &str) -> bool {
@@ -70,10 +100,10 @@ impl Rounds {
 }
 
 impl Mirrors {
-    /// The mirrors whose rounds run on this broker, each with its recovery point in ms since the epoch.
+    /// Returns the mirrors whose rounds run on this broker, each with its recovery point in ms since the epoch.
     pub fn recovery_points(&self) -> Vec<(String, Option<i64>)> {
-        let statuses = self.rounds.statuses.lock();
-        statuses.iter().map(|(name, it)| (name.clone(), it.recovery_point_ms)).collect()
+        let runs = self.rounds.runs.lock();
+        runs.iter().map(|(name, it)| (name.clone(), it.status.recovery_point_ms)).collect()
     }
 
     /// Runs the rounds of the mirrors that this broker coordinates, for as long as the node runs.
@@ -84,14 +114,15 @@ impl Mirrors {
             loop {
                 let image = Arc::clone(&images.borrow_and_update());
                 for mirror in image.mirrors().filter(|it| self.rounds.belong_here(&it.name)) {
-                    self.rounds.statuses.lock().entry(mirror.name.clone()).or_insert_with(|| {
+                    self.rounds.runs.lock().entry(mirror.name.clone()).or_insert_with(|| {
                         runs.push(self.run_rounds_of(Arc::clone(mirror)));
                         let recovery_point_ms = mirror.recovery_point_ms;
-                        RoundStatus {
+                        let status = RoundStatus {
                             run_id: Uuid::new_v4(),
                             recovery_point_ms,
                             ..RoundStatus::default()
-                        }
+                        };
+                        MirrorRun { status, drain_queried_at: None }
                     });
                 }
                 let lacks_coordinators = image.has_mirrors() && image.topic(OFFSETS).is_none();
@@ -125,19 +156,33 @@ impl Mirrors {
         tokio::select! {
             biased;
             () = wait_for_image(&self.host, has_ended) => (),
-            () = Runner::new(self, &mirror.name).run() => (),
+            () = RoundRunner::new(self, &mirror.name).run() => (),
         }
-        self.rounds.statuses.lock().remove(&mirror.name);
+        self.rounds.runs.lock().remove(&mirror.name);
     }
 
     /// Queries the broker that runs a mirror's rounds. Without that broker, the status has the recovery point that was last stored.
     pub(crate) async fn round_status(&self, mirror: &str) -> RoundStatus {
+        self.query_rounds(
+            mirror,
+            ReportMirrorRounds { mirror: mirror.to_owned(), is_draining: false },
+        )
+        .await
+    }
+
+    /// Works like [`Self::round_status`], and tells the rounds that a drain waits for them.
+    pub(crate) async fn round_status_for_drain(&self, mirror: &str) -> RoundStatus {
+        self.query_rounds(
+            mirror,
+            ReportMirrorRounds { mirror: mirror.to_owned(), is_draining: true },
+        )
+        .await
+    }
+
+    async fn query_rounds(&self, mirror: &str, call: ReportMirrorRounds) -> RoundStatus {
         let reported = match self.rounds.groups.leader_of(mirror).map(|it| it.id) {
-            Some(id) if id == self.host.node_id() => Ok(self.rounds.status(mirror)),
-            Some(id) => {
-                let call = ReportMirrorRounds { mirror: mirror.to_owned() };
-                nodes::call(self, id, call).await.map_err(|refusal| refusal.to_string())
-            }
+            Some(id) if id == self.host.node_id() => Ok(self.rounds.report(&call)),
+            Some(id) => nodes::call(self, id, call).await.map_err(|refusal| refusal.to_string()),
             None => Err(format!(
                 "No broker runs the rounds, because {OFFSETS} is missing or has no leader."
             )),
@@ -152,7 +197,7 @@ impl Mirrors {
     }
 }
 
-/// `is_reached` runs without the lock of the images, so it may use the host.
+/// Waits for an image that `is_reached` accepts. That function runs without the lock of the images, so it may use the host.
 async fn wait_for_image(host: &Host, mut is_reached: impl FnMut(&ClusterImage) -> bool) {
     let mut images = host.router().watch_image();
     loop {

@@ -39,7 +39,7 @@ fn a_stop_without_the_source_aborts_open_transactions_and_forgets_their_producer
             copy.nodes.kill(1);
             copy.start(1);
         }
-        // Two clusters hand out the same ids, so a new producer's first batch can look like the retry of a copied one.
+        // A producer of this cluster can have a copied id, so its first batch can look like the retry of a copied one.
         let copied = copy.batches("t", 0).into_iter().map(|it| *it.header());
         for header in copied.filter(|it| it.has_producer() && !it.is_control()) {
             let mut builder = BatchBuilder::new().producer(
@@ -102,6 +102,8 @@ fn a_drain_waits_for_a_group_that_needs_records_which_only_the_source_still_has(
     east.client().delete_records("t", 2);
     west.commit("job", "t", 1);
     east.copy(&west, "t");
+    let description = east.until_described("/held_back_by", "The group job has yet to read");
+    assert!(description["recovery_point_ms"].is_null(), "{description}");
     until_drain_names(&east, "The group job has yet to read records that are deleted here");
 
     west.commit("job", "t", 2);
@@ -204,7 +206,7 @@ fn dead_letters_wait_until_their_topic_is_no_longer_copied() {
 }
 
 #[track_caller]
-fn until_drain_names(copy: &Site, obstacle: &str) {
+pub(super) fn until_drain_names(copy: &Site, obstacle: &str) {
     let drain = format!(
         "--stop --drain --topics t --command-config {}",
         copy.file("default.api.timeout.ms=1000")

@@ -255,17 +255,7 @@ impl Site {
 
     /// Commits an offset of partition 0, with the group's name as its metadata.
     pub(super) fn commit(&self, group: &'static str, topic: &str, offset: i64) {
-        let partition = OffsetCommitRequestPartition::default()
-            .with_committed_offset(offset)
-            .with_committed_metadata(Some(group.into()));
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(topic_name(topic))
-            .with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(GroupId(group.into()))
-            .with_topics(vec![topic]);
-        Link::new(&self.bootstrap(), Wanted::Group(group))
-            .call(8, &request, |it| it.topics[0].partitions[0].error_code);
+        commit_at(&self.bootstrap(), group, topic, offset);
     }
 
     /// The group's offset in partition 0, or -1, and its metadata.
@@ -287,6 +277,21 @@ impl Site {
     pub(super) fn until_committed(&self, group: &'static str, topic: &str, offset: i64) {
         until_equal(|| self.committed(group, topic), (offset, group.to_owned()));
     }
+}
+
+/// Works like [`Site::commit`] for any cluster.
+pub(super) fn commit_at(bootstrap: &Bootstrap, group: &'static str, topic: &str, offset: i64) {
+    let partition = OffsetCommitRequestPartition::default()
+        .with_committed_offset(offset)
+        .with_committed_metadata(Some(group.into()));
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default()
+        .with_group_id(GroupId(group.into()))
+        .with_topics(vec![topic]);
+    Link::new(bootstrap, Wanted::Group(group))
+        .call(8, &request, |it| it.topics[0].partitions[0].error_code);
 }
 
 /// The output of a tool, or all that it prints if it fails.

@@ -2,12 +2,35 @@
 
 use serde::{Deserialize, Serialize};
 
+/// A mirror is stalled if its recovery point is older than this. The alert `MirrorFallsBehind` has the same limit.
+const AGE_MAX_MS: i64 = 300_000;
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorSummary {
     pub name: String,
     pub bootstrap_servers: String,
     pub mirroring_topic_count: usize,
     pub stopped_topic_count: usize,
+    /// The age of the recovery point, or the time since the start if there is none yet. It is `None` if no topic is being copied.
+    #[serde(default)]
+    pub age_ms: Option<i64>,
+    /// A sentence that says why the recovery point does not advance.
+    #[serde(default)]
+    pub obstacle: Option<String>,
+    /// The partitions that are being copied, and have the mark [`PartitionMark::Incomplete`].
+    #[serde(default)]
+    pub incomplete_partition_count: usize,
+}
+
+/// The state of a mirror as a whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MirrorHealth {
+    /// The mirror copies no topic.
+    Idle,
+    Mirroring,
+    /// The recovery point does not advance, but it is still recent.
+    Delayed,
+    Stalled,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +43,9 @@ pub struct MirrorDescription {
     pub recovery_point_ms: Option<i64>,
     /// A sentence that says why the recovery point does not advance.
     pub obstacle: Option<String>,
+    /// Sentences about the topics and groups that the recovery point does not cover.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// The partitions, sorted by topic and index.
     pub partitions: Vec<PartitionDescription>,
 }
@@ -65,6 +91,28 @@ pub enum PartitionMark {
     Incomplete,
     /// The copy and the source have diverged.
     Failed,
+}
+
+impl MirrorSummary {
+    pub fn health(&self) -> MirrorHealth {
+        match self.age_ms {
+            Some(AGE_MAX_MS..) => MirrorHealth::Stalled,
+            _ if self.mirroring_topic_count == 0 => MirrorHealth::Idle,
+            _ if self.obstacle.is_some() => MirrorHealth::Delayed,
+            _ => MirrorHealth::Mirroring,
+        }
+    }
+}
+
+impl MirrorHealth {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "IDLE",
+            Self::Mirroring => "MIRRORING",
+            Self::Delayed => "DELAYED",
+            Self::Stalled => "STALLED",
+        }
+    }
 }
 
 impl MirrorDescription {

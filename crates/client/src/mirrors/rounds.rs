@@ -15,6 +15,8 @@ pub struct RoundStatus {
     pub recovery_point_ms: Option<i64>,
     /// A sentence that says why the recovery point does not advance.
     pub obstacle: Option<String>,
+    /// Sentences about the topics and groups that the recovery point does not cover.
+    pub warnings: Vec<String>,
     /// The id changes whenever a broker begins to run the rounds. It is nil if no broker has reported.
     pub run_id: Uuid,
     /// The rounds that this run has completed.

@@ -19,11 +19,23 @@ pub(super) fn list(mirrors: &[MirrorSummary], console: &mut ToolConsole) -> Tool
         growing("MIRROR", 6),
         growing("SOURCE", 6).keyed("bootstrap_servers"),
         growing("MIRRORING-TOPICS", 16).keyed("mirroring_topic_count"),
-        fixed("STOPPED-TOPICS", 0).keyed("stopped_topic_count"),
+        growing("STOPPED-TOPICS", 14).keyed("stopped_topic_count"),
+        growing("STATE", 9),
+        fixed("AGE", 0).keyed("age_ms"),
+        table::json_only("obstacle"),
     ];
     let row = |it: &MirrorSummary| {
         let (name, servers) = (&*it.name, &*it.bootstrap_servers);
-        Vec::from(cells![name, servers, it.mirroring_topic_count, it.stopped_topic_count])
+        let seconds = it.age_ms.map(|ms| crate::units::format_ms(ms.unsigned_abs() / 1000 * 1000));
+        Vec::from(cells![
+            name,
+            servers,
+            it.mirroring_topic_count,
+            it.stopped_topic_count,
+            it.health().name(),
+            TableCell::new(table::or_dash(seconds), it.age_ms),
+            it.obstacle.as_deref(),
+        ])
     };
     console.table(&columns, &Vec::from_iter(mirrors.iter().map(row)))
 }
@@ -40,12 +52,12 @@ pub(super) fn describe(mirror: &MirrorDescription, console: &mut ToolConsole) ->
     if let Some(obstacle) = &mirror.obstacle {
         console.line(&format!("Held back by:   {obstacle}"))?;
     }
-    print_partitions(mirror, console)
+    print_details(mirror, console)
 }
 
 pub(super) fn stop(mirror: &MirrorDescription, console: &mut ToolConsole) -> ToolResult {
     console.line(&format!("Recovery point: {}", recovery_point(mirror, clock::now())))?;
-    print_partitions(mirror, console)
+    print_details(mirror, console)
 }
 
 pub(super) fn json(mirror: &MirrorDescription) -> Value {
@@ -56,11 +68,14 @@ pub(super) fn json(mirror: &MirrorDescription) -> Value {
         "patterns": mirror.patterns,
         "recovery_point_ms": mirror.recovery_point_ms,
         "held_back_by": mirror.obstacle,
+        "warnings": mirror.warnings,
         "partitions": table::objects(&columns, &rows),
     })
 }
 
-fn print_partitions(mirror: &MirrorDescription, console: &mut ToolConsole) -> ToolResult {
+/// Prints the warnings, and then the table of the partitions.
+fn print_details(mirror: &MirrorDescription, console: &mut ToolConsole) -> ToolResult {
+    super::warn(&mirror.warnings, console)?;
     if mirror.partitions.is_empty() {
         return Ok(());
     }

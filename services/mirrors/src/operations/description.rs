@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::mirrors::{
     BOOTSTRAP_SERVERS, MirrorDescription, MirrorSummary, PartitionDescription, PartitionMark,
-    PartitionProgress, PartitionState, PatternDescription,
+    PartitionProgress, PartitionState, PatternDescription, RoundStatus,
 };
 use cluster::{
     ClusterImage,
@@ -15,7 +15,17 @@ use uuid::Uuid;
 const NO_LEADER: &str = "It has no leader that responds.";
 const NO_SEAL: &str = "Its leader has not sealed the log yet.";
 
-pub(super) fn summarize(image: &ClusterImage, mirror: &Mirror) -> MirrorSummary {
+pub(super) fn summarize(
+    image: &ClusterImage,
+    mirror: &Mirror,
+    status: RoundStatus,
+    now: i64,
+) -> MirrorSummary {
+    let copies = || image.mirrored_topics(&mirror.name).filter(|it| it.is_mirroring());
+    let started_at_ms = copies().map(|it| it.started_at_ms).min();
+    // A recovery point from before the start belongs to topics that have been stopped since.
+    let since_ms = started_at_ms.map(|ms| status.recovery_point_ms.unwrap_or(ms).max(ms));
+    let marks = copies().flat_map(|it| it.marks.values());
     let count = |is_mirroring: bool| {
         image.mirrored_topics(&mirror.name).filter(|it| it.is_mirroring() == is_mirroring).count()
     };
@@ -24,6 +34,9 @@ pub(super) fn summarize(image: &ClusterImage, mirror: &Mirror) -> MirrorSummary 
         bootstrap_servers: servers(mirror),
         mirroring_topic_count: count(true),
         stopped_topic_count: count(false),
+        age_ms: since_ms.map(|ms| now.saturating_sub(ms).max(0)),
+        obstacle: status.obstacle,
+        incomplete_partition_count: marks.filter(|it| matches!(it, CopyMark::Incomplete)).count(),
     }
 }
 
@@ -53,11 +66,12 @@ pub(super) fn describe(
         patterns: patterns.collect(),
         recovery_point_ms: None,
         obstacle: None,
+        warnings: Vec::new(),
         partitions: partitions.collect(),
     }
 }
 
-/// `None` for a partition that was added after the stop, and so never was a copy.
+/// Returns `None` for a partition that was added after the stop, and so never was a copy.
 fn partition(
     entry: &MirroredTopic,
     index: i32,
@@ -117,6 +131,7 @@ mod tests {
             source_topic_id: Uuid::from_u128(2),
             started_at_ms: 0,
             complete_at_ms: 0,
+            takeover_epoch: None,
             state,
             marks: mark.map(|it| (0, it)).into_iter().collect(),
         }

@@ -2,42 +2,49 @@
 //!
 //! Each write may be repeated, and is ignored or refused once its topic is stopped.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use client::BrokerError;
 use coordinator::{
     group::{
-        LocalOffset, MirroredOffset,
-        share::{ShareStatesQuery, StatesChanged},
+        LocalOffset, MirroredOffset, MirroredOffsetKind,
+        share::{KnownStates, ShareStatesQuery, StatesChanged},
     },
     share::{
         SharePartitionKey,
-        request::{ShareRequest, ShareResponse, ShareStart},
+        request::{ShareRequest, ShareResponse, ShareStart, StateSummary},
     },
 };
 use coordinators::share::persister;
 use futures_util::future::join_all;
 use host::leader::code_of;
 use network::task;
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, topic_name::OFFSETS};
 use replication::partition::checkpoint_start_offsets;
 use storage::producers::VerificationGuard;
 use tokio::time::timeout;
+use uuid::Uuid;
 
-use super::round::{GroupCommit, NewStart, OffsetCommit};
+use super::round::{CopiedOffsets, GroupCommit, NewStart, OffsetCommit};
 use crate::{
     Mirrors,
-    nodes::{self, CommitMirroredOffsets, RaiseMirroredStarts},
+    nodes::{self, CommitMirroredOffsets, ListMirroredOffsets, RaiseMirroredStarts},
 };
 
-/// The offsets in one call. A coordinator must write them within the call's timeout, and those of a share group one by one.
+/// The most offsets in one call. A coordinator must write them within the call's timeout, and those of a share group one by one.
 const OFFSETS_PER_CALL: usize = 1_000;
 
-/// The epoch of a share group that no member has joined yet.
-const NEW_SHARE_GROUP_EPOCH: i32 = 1;
+/// The groups that could not take an offset because they are in use here, each with the id of that offset's topic.
+pub type BlockedGroups = BTreeSet<(String, Uuid)>;
 
 /// Sends each group's offsets to its coordinator. One that is not available does not keep the others from committing.
-pub(super) async fn commit(mirrors: &Mirrors, commits: Vec<GroupCommit>) -> Result<(), String> {
+pub(super) async fn commit(
+    mirrors: &Mirrors,
+    commits: Vec<GroupCommit>,
+) -> Result<BlockedGroups, String> {
     let mut by_broker: BTreeMap<Option<i32>, Vec<GroupCommit>> = BTreeMap::new();
     for commit in commits {
         let coordinator = mirrors.rounds.groups.leader_of(&commit.group_id).map(|it| it.id);
@@ -47,24 +54,32 @@ pub(super) async fn commit(mirrors: &Mirrors, commits: Vec<GroupCommit>) -> Resu
     for (broker, commits) in by_broker {
         calls.push(commit_at(mirrors, broker, commits));
     }
-    let outcome: Result<(), BrokerError> = join_all(calls).await.into_iter().collect();
-    outcome.map_err(|refusal| format!("The offsets of groups cannot be committed here: {refusal}"))
+    let mut blocked = BlockedGroups::new();
+    for outcome in join_all(calls).await {
+        blocked.extend(outcome.map_err(|refusal| {
+            format!("The offsets of groups cannot be committed here: {refusal}")
+        })?);
+    }
+    Ok(blocked)
 }
 
 async fn commit_at(
     mirrors: &Mirrors,
     broker: Option<i32>,
     commits: Vec<GroupCommit>,
-) -> Result<(), BrokerError> {
+) -> Result<BlockedGroups, BrokerError> {
     let broker = broker.ok_or_else(|| refusal(ErrorCode::CoordinatorNotAvailable))?;
+    let mut blocked = BlockedGroups::new();
     for commits in split(commits, OFFSETS_PER_CALL) {
-        if broker == mirrors.host.node_id() {
-            commit_here(mirrors, &commits).await?;
+        blocked.extend(if broker == mirrors.host.node_id() {
+            commit_here(mirrors, &commits).await?
         } else {
-            nodes::call(mirrors, broker, CommitMirroredOffsets { commits }).await?;
-        }
+            nodes::call(mirrors, broker, CommitMirroredOffsets { commits })
+                .await?
+                .unwrap_or_default()
+        });
     }
-    Ok(())
+    Ok(blocked)
 }
 
 /// Divides commits into calls of at most `max` offsets.
@@ -91,7 +106,7 @@ fn split(commits: Vec<GroupCommit>, max: usize) -> Vec<Vec<GroupCommit>> {
 pub(crate) async fn commit_here(
     mirrors: &Mirrors,
     commits: &[GroupCommit],
-) -> Result<(), BrokerError> {
+) -> Result<BlockedGroups, BrokerError> {
     let image = mirrors.host.image();
     let mut by_shard: BTreeMap<i32, Vec<MirroredOffset<'_>>> = BTreeMap::new();
     let mut share_commits = Vec::new();
@@ -115,33 +130,44 @@ pub(crate) async fn commit_here(
         shard_commits.push(commit_in_shard(mirrors, *shard, offsets));
     }
     let (of_shards, of_shares) = tokio::join!(join_all(shard_commits), join_all(share_commits));
-    of_shards.into_iter().chain(of_shares).try_for_each(|it| it.map_err(refusal))
+    let mut blocked = BlockedGroups::new();
+    for outcome in of_shards.into_iter().chain(of_shares) {
+        blocked.extend(outcome.map_err(refusal)?);
+    }
+    Ok(blocked)
 }
 
 async fn commit_in_shard(
     mirrors: &Mirrors,
     shard: i32,
     mut offsets: &[MirroredOffset<'_>],
-) -> Result<(), ErrorCode> {
+) -> Result<BlockedGroups, ErrorCode> {
+    let mut blocked = Vec::new();
     while !offsets.is_empty() {
         let committing = mirrors.rounds.groups.decide(
             shard,
             VerificationGuard::Unverified,
-            |machine, ticket, env| machine.commit_mirrored(ticket, &mut offsets, env),
+            |machine, ticket, env| machine.commit_mirrored(ticket, &mut offsets, &mut blocked, env),
         );
         committing.await?;
     }
-    Ok(())
+    Ok(blocked.iter().map(|it| (it.group_id.to_owned(), it.topic_id)).collect())
 }
 
 /// Begins the group's states anew at these offsets, as AlterShareGroupOffsets does.
-async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(), ErrorCode> {
+async fn commit_share_group(
+    mirrors: &Mirrors,
+    commit: &GroupCommit,
+) -> Result<BlockedGroups, ErrorCode> {
     let (groups, shares) = (&mirrors.rounds.groups, &mirrors.rounds.shares);
     let group_id: Arc<str> = Arc::from(commit.group_id.as_str());
+    let blocked_in = |offset: &OffsetCommit| (commit.group_id.clone(), offset.partition.0);
     let known = match groups.call_group(&group_id, ShareStatesQuery(Arc::clone(&group_id))).await {
-        Ok(known) if known.is_empty => known,
-        // The group has members here, or it is of another type.
-        Ok(_) | Err(ErrorCode::GroupIdNotFound) => return Ok(()),
+        Ok(known) => known,
+        // The group here is of another type.
+        Err(ErrorCode::GroupIdNotFound) => {
+            return Ok(commit.offsets.iter().map(blocked_in).collect());
+        }
         Err(code) => return Err(code),
     };
     let mut changed = StatesChanged {
@@ -149,6 +175,7 @@ async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(
         begun: BTreeMap::new(),
         forgotten: [].into(),
     };
+    let mut blocked = BlockedGroups::new();
     for new in &commit.offsets {
         let (topic_id, index) = new.partition;
         let key = SharePartitionKey::new(&group_id, topic_id, index);
@@ -157,12 +184,15 @@ async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(
         else {
             return Err(ErrorCode::UnknownServerError);
         };
-        if !mirrors.host.image().mirrored_topic(topic_id).is_some_and(|it| it.is_mirroring()) {
+        let copy = mirrors.host.image().mirrored_topic(topic_id).cloned();
+        let Some(copy) = copy.filter(|it| it.is_mirroring()) else { continue };
+        let is_replaced =
+            replaces_share_state(mirrored(&group_id, new), ours, &known, copy.takeover_epoch);
+        if !known.is_empty {
+            blocked.extend(is_replaced.then(|| blocked_in(new)));
             continue;
         }
-        let is_from_client = NEW_SHARE_GROUP_EPOCH < known.epoch;
-        let ours = LocalOffset { offset: ours.start_offset, metadata: "", is_from_client };
-        if mirrored(&group_id, new).replaces(Some(ours)) {
+        if is_replaced {
             let initial = ShareStart { state_epoch: known.epoch, start_offset: new.offset };
             persister::call_with_retries(shares, ShareRequest::Initialize(key, initial)).await?;
         }
@@ -174,7 +204,63 @@ async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(
     if !changed.begun.is_empty() {
         groups.call_group(&group_id, changed).await?;
     }
-    Ok(())
+    Ok(blocked)
+}
+
+/// Whether a share group's state in a partition is to begin anew at the source's offset.
+///
+/// A state whose leader epoch precedes the takeover of its topic dates from before a failback. It is replaced even if its start offset is
+/// equal, because it may count later records as acknowledged whose results were lost.
+fn replaces_share_state(
+    new: MirroredOffset<'_>,
+    ours: StateSummary,
+    group: &KnownStates,
+    takeover_epoch: Option<i32>,
+) -> bool {
+    if Some(ours.leader_epoch) < takeover_epoch && new.kind != MirroredOffsetKind::LowerBound {
+        return true;
+    }
+    // The mirror begins a state in the group's epoch, and each member that joins or leaves raises that epoch.
+    let is_from_client = !group.is_empty || ours.state_epoch < group.epoch;
+    new.replaces(Some(LocalOffset { offset: ours.start_offset, metadata: "", is_from_client }))
+}
+
+/// Returns the offsets that this cluster's consumer groups have from the mirror, or `None` if a coordinator does not tell.
+pub(super) async fn list_copied(mirrors: &Mirrors, mirror: &str) -> Option<CopiedOffsets> {
+    let image = mirrors.host.image();
+    let leaders =
+        BTreeSet::from_iter(image.topic(OFFSETS)?.partitions.values().map(|it| it.leader));
+    let mut calls = Vec::new();
+    for leader in leaders {
+        calls.push(async move {
+            if leader == mirrors.host.node_id() {
+                return list_copied_here(mirrors, mirror);
+            }
+            nodes::call(mirrors, leader, ListMirroredOffsets { mirror: mirror.to_owned() }).await
+        });
+    }
+    let mut copied = CopiedOffsets::new();
+    for listed in join_all(calls).await {
+        copied.extend(listed.ok()?);
+    }
+    Some(copied)
+}
+
+pub(crate) fn list_copied_here(
+    mirrors: &Mirrors,
+    mirror: &str,
+) -> Result<CopiedOffsets, BrokerError> {
+    let image = mirrors.host.image();
+    let mut copied = CopiedOffsets::new();
+    let shards = mirrors.rounds.groups.each(|machine| {
+        for (group_id, partition) in machine.mirrored_offsets(mirror, &image) {
+            copied.entry(group_id).or_default().insert(partition);
+        }
+    });
+    if 0 < shards.loading + shards.failed {
+        return Err(refusal(ErrorCode::CoordinatorLoadInProgress));
+    }
+    Ok(copied)
 }
 
 fn mirrored<'a>(group_id: &'a str, commit: &'a OffsetCommit) -> MirroredOffset<'a> {
@@ -237,10 +323,32 @@ fn refusal(code: ErrorCode) -> BrokerError {
 
 #[cfg(test)]
 mod tests {
-    use coordinator::group::MirroredOffsetKind;
-    use uuid::Uuid;
-
     use super::*;
+
+    #[test]
+    fn a_share_state_from_before_a_failback_is_replaced_and_that_of_a_moved_group_is_kept() {
+        let new = |offset| MirroredOffset {
+            group_id: "g",
+            topic_id: Uuid::nil(),
+            partition: 0,
+            offset,
+            metadata: "",
+            kind: MirroredOffsetKind::Unchanged,
+        };
+        let group = KnownStates { exists: true, epoch: 5, is_empty: true, initialized: [].into() };
+        let replaces = |offset, leader_epoch, state_epoch| {
+            let ours = StateSummary {
+                state_epoch,
+                leader_epoch,
+                start_offset: 100,
+                ..StateSummary::default()
+            };
+            replaces_share_state(new(offset), ours, &group, Some(7))
+        };
+        assert!(replaces(30, 6, 2) && replaces(100, 6, 2), "it dates from before the takeover");
+        assert!(!replaces(30, 7, 2) && replaces(101, 7, 2), "members have used it since");
+        assert!(replaces(30, 7, 5) && !replaces(100, 7, 5), "the mirror has begun it");
+    }
 
     #[test]
     fn small_groups_share_a_call_and_a_large_one_takes_several() {

@@ -2,83 +2,103 @@
 
 use std::collections::BTreeMap;
 
-use client::PartitionLeader;
+use client::{BrokerError, PartitionLeader};
 use cluster::{
     ClusterImage, PartitionKey,
     mirrors::{CopyMark, Mirror},
 };
 use controller::decisions::mirrors::{MirrorChange, PARTITIONS_MAX};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::topic_name;
+use protocol::{
+    error::ErrorCode,
+    topic_name::{self, OFFSETS},
+};
 use uuid::Uuid;
 
-/// The partitions that are kept in memory. It exceeds a mirror's limit, so that the controller is the one to explain that.
+use super::permissions::denied_names;
+
+/// The most partitions that are kept in memory. It exceeds a mirror's limit, so that the controller is the one to explain that.
 const KNOWN_PARTITIONS_MAX: usize = 5 * PARTITIONS_MAX;
 
-/// What the brokers of a source know together, of the topics that a mirror wants.
+/// The joint knowledge of a source's brokers about the topics that a mirror wants.
 #[derive(Debug, Default)]
-pub(super) struct Topology {
-    topics: BTreeMap<String, SourceTopic>,
+pub(super) struct SourceTopology {
+    topics: BTreeMap<String, LedTopic>,
+    /// The topics that were requested by name and may exist, but that a broker has not described.
+    refusals: BTreeMap<String, ErrorCode>,
     partition_count: usize,
+    pub(super) offsets_topic: OffsetsTopic,
+    /// The error of a live broker that has not responded. That broker may know later leaders.
+    pub(super) silence: Option<String>,
 }
 
-#[derive(Debug)]
-struct SourceTopic {
-    id: Uuid,
-    /// By partition index.
-    leaders: Vec<PartitionLeader>,
+/// The source's `__consumer_offsets`, as far as the mirror's user can see it.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum OffsetsTopic {
+    /// No group has used the source yet, or the source keeps its groups in another way.
+    #[default]
+    Absent,
+    Hidden,
+    Visible(TopicSet),
 }
 
-/// The topics that a mirror copies now, by name.
-#[derive(Debug, Default)]
-pub(super) struct Copies {
-    pub(super) topics: BTreeMap<String, TopicCopy>,
-    /// The source has deleted these. They take no part in a round, or one deletion would freeze the offsets of all groups.
-    pub(super) deleted: Vec<String>,
+/// Topics of the source, by name.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct TopicSet {
+    pub(super) topics: BTreeMap<String, LedTopic>,
 }
 
-#[derive(Debug)]
-pub(super) struct TopicCopy {
-    /// The id here.
+/// A topic with the leaders that its partitions have at the source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct LedTopic {
+    /// The id in the keys of the topic's partitions. For a topic that is being copied, it is the id of the copy.
     pub(super) id: Uuid,
-    /// The source's leaders of the partitions that exist on both sides.
+    /// The leaders, by the index of their partition.
     pub(super) leaders: Vec<PartitionLeader>,
 }
 
 /// The differences between a source and this cluster.
 #[derive(Debug, Default)]
-pub(super) struct Differences {
-    pub(super) copies: Copies,
-    pub(super) missing: Vec<MissingTopic>,
+pub(super) struct TopicDifferences {
+    /// The topics that are being copied, with the partitions that exist on both sides.
+    pub(super) copies: TopicSet,
+    /// The source has deleted these topics. They take no part in a round, or one deletion would freeze the offsets of all groups.
+    pub(super) deleted: Vec<String>,
+    /// The topics that this cluster lacks, with the source's ids.
+    pub(super) missing: BTreeMap<String, LedTopic>,
     /// The changes that add partitions, each with the name of its topic.
     pub(super) growths: Vec<(String, MirrorChange)>,
     /// A difference that the mirror cannot remove.
     pub(super) obstacle: Option<String>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct MissingTopic {
-    pub(super) name: String,
-    pub(super) source_topic_id: Uuid,
-    pub(super) partition_count: i32,
-}
-
-impl Topology {
-    /// Adds what one broker has told. The highest leader epoch counts, because a replaced leader would report an old high watermark.
+impl SourceTopology {
+    /// Adds one broker's response. The highest leader epoch counts, because a replaced leader would report an old high watermark.
+    ///
+    /// Returns the number of unwanted topics and partitions in the response.
     pub(super) fn merge(
         &mut self,
         topics: &[MetadataResponseTopic],
-        mirror: &Mirror,
-        image: &ClusterImage,
-    ) -> Result<(), String> {
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<usize, String> {
         let too_many =
             || format!("The source has more than {KNOWN_PARTITIONS_MAX} partitions that match.");
+        let mut unwanted_count = 0;
         for topic in topics {
             let name = topic.name.as_ref().map_or("", |it| it.as_str());
-            if topic.partitions.is_empty() || !is_wanted(name, mirror, image) {
+            if !is_wanted(name) {
+                unwanted_count += 1 + topic.partitions.len();
                 continue;
             }
-            let new = || SourceTopic { id: topic.topic_id, leaders: Vec::new() };
+            if topic.partitions.is_empty() {
+                let code = ErrorCode::try_from_code(topic.error_code)
+                    .unwrap_or(ErrorCode::LeaderNotAvailable);
+                if code != ErrorCode::UnknownTopicOrPartition {
+                    self.refusals.insert(name.to_owned(), code);
+                }
+                continue;
+            }
+            let new = || LedTopic { id: topic.topic_id, leaders: Vec::new() };
             let known = self.topics.entry(name.to_owned()).or_insert_with(new);
             if known.id != topic.topic_id {
                 return Err(format!("The brokers of the source disagree about the id of {name}."));
@@ -97,7 +117,22 @@ impl Topology {
                 known.leaders[index] = known.leaders[index].max(leader);
             }
         }
-        Ok(())
+        Ok(unwanted_count)
+    }
+
+    pub(super) fn has(&self, topic: &str) -> bool {
+        self.topics.contains_key(topic)
+    }
+
+    /// Sets `__consumer_offsets` apart from the other topics, once all responses are merged. Returns whether the source hides it.
+    pub(super) fn settle_offsets_topic(&mut self, was_hidden: bool) -> bool {
+        let is_hidden = self.refusals.remove(OFFSETS).is_some() || was_hidden;
+        self.offsets_topic = match self.topics.remove_entry(OFFSETS) {
+            Some(entry) => OffsetsTopic::Visible(TopicSet { topics: [entry].into() }),
+            None if is_hidden => OffsetsTopic::Hidden,
+            None => OffsetsTopic::Absent,
+        };
+        self.offsets_topic == OffsetsTopic::Hidden
     }
 
     /// # Errors
@@ -106,8 +141,18 @@ impl Topology {
         &self,
         mirror: &Mirror,
         image: &ClusterImage,
-    ) -> Result<Differences, String> {
-        let mut differences = Differences::default();
+    ) -> Result<TopicDifferences, String> {
+        let mut refusals = self.refusals.iter();
+        let refusal = refusals.find(|(name, _)| !self.has(name) && is_wanted(name, mirror, image));
+        let refusal = refusal.map(|(name, &code)| match code {
+            ErrorCode::TopicAuthorizationFailed => denied_names("topic", [name]),
+            _ => format!(
+                "The source cannot describe {name}: {}",
+                BrokerError { code, message: None }
+            ),
+        });
+        let mut differences =
+            TopicDifferences { obstacle: refusal.clone(), ..TopicDifferences::default() };
         for (name, theirs) in self.topics.iter().filter(|(name, _)| is_wanted(name, mirror, image))
         {
             if let Err(why) = differences.add(name, theirs, mirror, image) {
@@ -117,20 +162,20 @@ impl Topology {
         let mut copied =
             image.mirrored_topics(&mirror.name).filter(|it| it.is_mirroring()).peekable();
         if let Some(entry) = copied.peek().filter(|_| differences.copies.topics.is_empty()) {
-            return Err(format!(
+            return Err(refusal.unwrap_or_else(|| format!(
                 "The source has none of the topics that are being copied, such as {}. They were deleted or created again, or this is \
                  another cluster.",
                 entry.name
-            ));
+            )));
         }
-        let absent = copied.filter(|it| !self.topics.contains_key(&it.name));
-        differences.copies.deleted = absent.map(|it| it.name.clone()).collect();
+        differences.deleted =
+            copied.filter(|it| !self.has(&it.name)).map(|it| it.name.clone()).collect();
         Ok(differences)
     }
 }
 
-/// A stopped topic stays out even if a later start selects its name. Only a start by its exact name takes it over.
-fn is_wanted(name: &str, mirror: &Mirror, image: &ClusterImage) -> bool {
+/// Whether the mirror copies the source's topic of this name, or is to. A stopped topic stays out until a start takes it over.
+pub(super) fn is_wanted(name: &str, mirror: &Mirror, image: &ClusterImage) -> bool {
     let entry = image.topic(name).and_then(|it| image.mirrored_topic(it.id));
     match entry.filter(|it| it.mirror == mirror.name) {
         Some(entry) => entry.is_mirroring(),
@@ -138,11 +183,11 @@ fn is_wanted(name: &str, mirror: &Mirror, image: &ClusterImage) -> bool {
     }
 }
 
-impl Differences {
+impl TopicDifferences {
     fn add(
         &mut self,
         name: &str,
-        theirs: &SourceTopic,
+        theirs: &LedTopic,
         mirror: &Mirror,
         image: &ClusterImage,
     ) -> Result<(), String> {
@@ -151,19 +196,14 @@ impl Differences {
                 "{name} has no topic id at the source, which needs inter.broker.protocol.version 2.8 or later."
             ));
         }
-        let partition_count = i32::try_from(theirs.leaders.len()).unwrap_or(i32::MAX);
         let Some(ours) = image.topic(name) else {
-            self.missing.push(MissingTopic {
-                name: name.to_owned(),
-                source_topic_id: theirs.id,
-                partition_count,
-            });
+            self.missing.insert(name.to_owned(), theirs.clone());
             return Ok(());
         };
         let Some(entry) = image.mirrored_topic(ours.id).filter(|it| it.mirror == mirror.name)
         else {
             return Err(format!(
-                "The name {name} is taken here. Exclude it, start it by its exact name, or save its records and delete it."
+                "The name {name} is taken here. Exclude it, start it with --take-over, or save its records and delete it."
             ));
         };
         if entry.source_topic_id != theirs.id {
@@ -172,11 +212,12 @@ impl Differences {
             ));
         }
         if ours.partitions.len() < theirs.leaders.len() {
+            let partition_count = theirs.partition_count();
             self.growths
                 .push((name.to_owned(), MirrorChange::Grow { topic_id: ours.id, partition_count }));
         }
         let leaders = theirs.leaders.iter().take(ours.partitions.len()).copied().collect();
-        self.copies.topics.insert(name.to_owned(), TopicCopy { id: ours.id, leaders });
+        self.copies.topics.insert(name.to_owned(), LedTopic { id: ours.id, leaders });
         if theirs.leaders.len() < ours.partitions.len() {
             return Err(format!("{name} has fewer partitions at the source than here."));
         }
@@ -189,7 +230,18 @@ impl Differences {
     }
 }
 
-impl Copies {
+impl LedTopic {
+    pub(super) fn partition_count(&self) -> i32 {
+        i32::try_from(self.leaders.len()).unwrap_or(i32::MAX)
+    }
+
+    /// Returns the id of the broker that leads partition 0, or -1.
+    pub(super) fn first_leader(&self) -> i32 {
+        self.leaders.first().map_or(-1, |it| it.id)
+    }
+}
+
+impl TopicSet {
     pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, PartitionKey, PartitionLeader)> {
         self.topics.iter().flat_map(|(name, topic)| {
             let leaders = topic.leaders.iter().zip(0..);
@@ -197,7 +249,7 @@ impl Copies {
         })
     }
 
-    /// The key of a partition that the source has named, if it is being copied.
+    /// Returns the key of a partition that the source has named, if the set has that partition.
     pub(super) fn key(&self, topic: &str, index: i32) -> Option<PartitionKey> {
         let topic = self.topics.get(topic)?;
         (usize::try_from(index).ok()? < topic.leaders.len()).then_some((topic.id, index))
@@ -208,7 +260,7 @@ impl Copies {
     }
 
     /// Fails if a topic has been stopped or deleted here, or if a partition has failed.
-    pub(super) fn check(&self, image: &ClusterImage) -> Result<(), String> {
+    pub(super) fn check_still_copied(&self, image: &ClusterImage) -> Result<(), String> {
         for (name, topic) in &self.topics {
             let entry = image.mirroring_topic(name).filter(|it| it.topic_id == topic.id);
             for (index, mark) in &entry.ok_or_else(|| format!("{name} has been stopped."))?.marks {
@@ -255,6 +307,7 @@ mod tests {
                 source_topic_id: Uuid::from_u128(number),
                 started_at_ms: 0,
                 complete_at_ms: 0,
+                takeover_epoch: None,
                 state,
                 marks: BTreeMap::new(),
             });
@@ -285,9 +338,9 @@ mod tests {
     fn compared(
         image: &ClusterImage,
         topics: &[MetadataResponseTopic],
-    ) -> Result<Differences, String> {
-        let mut topology = Topology::default();
-        topology.merge(topics, &mirror(), image)?;
+    ) -> Result<TopicDifferences, String> {
+        let mut topology = SourceTopology::default();
+        topology.merge(topics, |name| is_wanted(name, &mirror(), image))?;
         topology.compare(&mirror(), image)
     }
 
@@ -311,7 +364,7 @@ mod tests {
         let told = ["stopped", "private", "__consumer_offsets", "no/name", "new"]
             .map(|it| topic(it, 1, &[(0, 0, 1)]));
         let differences = compared(&image(&[("stopped", STOPPED)]), &told).unwrap();
-        assert_eq!(Vec::from_iter(differences.missing.iter().map(|it| &it.name)), ["new"]);
+        assert_eq!(Vec::from_iter(differences.missing.keys()), ["new"]);
         assert_eq!(differences.obstacle, None);
     }
 
@@ -325,7 +378,7 @@ mod tests {
         assert!(beside_a("b", 9).obstacle.unwrap().contains("created b again"));
         assert!(beside_a("b", 0).obstacle.unwrap().contains("no topic id"));
         let without_b = beside_a("a", 1);
-        assert_eq!((without_b.obstacle, without_b.copies.deleted), (None, vec!["b".to_owned()]));
+        assert_eq!((without_b.obstacle, without_b.deleted), (None, vec!["b".to_owned()]));
     }
 
     #[test]
@@ -334,6 +387,22 @@ mod tests {
         assert!(
             compared(&image(&[("a", MIRRORING)]), &told).unwrap_err().contains("another cluster")
         );
+    }
+
+    #[test]
+    fn a_topic_that_the_source_refuses_by_name_is_an_obstacle_and_an_unknown_one_is_none() {
+        let image = image(&[("a", MIRRORING)]);
+        let obstacle = |code: ErrorCode| {
+            let told =
+                [topic("a", 1, &[(0, 0, 1)]), topic("b", 0, &[]).with_error_code(code.code())];
+            compared(&image, &told).unwrap().obstacle
+        };
+        assert!(
+            obstacle(ErrorCode::TopicAuthorizationFailed)
+                .unwrap()
+                .contains("DESCRIBE on the topic b")
+        );
+        assert_eq!(obstacle(ErrorCode::UnknownTopicOrPartition), None);
     }
 
     #[test]

@@ -41,6 +41,17 @@ fn the_offset_of_a_client_is_lowered_only_by_a_new_commit_at_the_source() {
 }
 
 #[test]
+fn a_group_that_has_moved_here_keeps_the_copied_offsets_that_the_source_deletes() {
+    check(
+        "mirror t copying     =
+         copy g t-1=5         = ok | g:t-1=5
+         wait 1               =
+         commit g t-0=9       = ok | g:t-0=9
+         copy g t-1=0 deleted = ok",
+    );
+}
+
+#[test]
 fn an_offset_from_before_a_failback_gives_way_to_the_sources() {
     check(
         "commit g t-0=9   = ok | g:t-0=9
@@ -55,9 +66,9 @@ fn a_group_that_runs_here_and_a_topic_that_is_not_copied_keep_their_offsets() {
     check(
         "mirror t copying         =
          join g t                 = ok
-         copy g t-0=5 fresh       = ok
+         copy g t-0=5 fresh       = ok blocked:0
          txn 7 h t-0=1            = ok | h:t-0=1
-         copy h t-0=5 t-1=5 u-0=5 = ok | h:t-1=5
+         copy h t-0=5 t-1=5 u-0=5 = ok blocked:0 | h:t-1=5
          mirror t stopped         =
          copy h t-1=6 fresh       = ok",
     );
@@ -95,6 +106,7 @@ impl World {
             source_topic_id: Uuid::from_u128(1),
             started_at_ms: self.now,
             complete_at_ms: self.now,
+            takeover_epoch: None,
             state: if state == "stopped" { stopped } else { MirrorState::Mirroring },
             marks: [].into(),
         };
@@ -106,7 +118,7 @@ impl World {
         String::new()
     }
 
-    /// Returns the response to each batch.
+    /// Returns the response to each batch, and then the partitions whose offsets are blocked.
     pub(super) fn copy(&mut self, group_id: &str, words: &[&str]) -> String {
         let kind = match words.last() {
             Some(&"bound") => MirroredOffsetKind::LowerBound,
@@ -123,12 +135,14 @@ impl World {
             metadata: topic.partitions[0].committed_metadata.as_deref().unwrap_or_default(),
             kind,
         }));
-        let (mut rest, mut responses) = (&offsets[..], Vec::new());
+        let (mut rest, mut responses, mut blocked) = (&offsets[..], Vec::new(), Vec::new());
         while !rest.is_empty() {
-            let effects = self
-                .with_env(|machine, env| machine.commit_mirrored(Ticket::new(0), &mut rest, env));
+            let effects = self.with_env(|machine, env| {
+                machine.commit_mirrored(Ticket::new(0), &mut rest, &mut blocked, env)
+            });
             responses.extend(self.carry_out(effects).map(shown));
         }
+        responses.extend(blocked.iter().map(|it| format!("blocked:{}", it.partition)));
         responses.join(" ")
     }
 }
