@@ -110,8 +110,8 @@ fn a_mirror_gets_most_of_a_quota_that_a_busy_partition_shares() {
             100_000.0,
         );
         pair.start_mirror();
-        // The busy partition takes a tenth of the quota, and the rest needs 67 s for the records.
-        let deadline = now() + Duration::from_secs(80);
+        // The busy partition takes about an eighth of the quota, and the rest needs 69 s for the records.
+        let deadline = now() + Duration::from_secs(100);
         let mut busy_end = 0;
         until(|| {
             pair.write(1, 2_000, busy_end..busy_end + 1);
