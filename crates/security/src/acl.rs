@@ -171,6 +171,11 @@ impl Acl {
         self.hosts.text()
     }
 
+    /// Whether any address matches the entry's host.
+    pub(crate) fn has_addresses(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+
     /// Whether the entry names a range of addresses (KIP-1276).
     pub fn has_range(&self) -> bool {
         self.hosts.is_range()

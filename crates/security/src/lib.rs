@@ -5,6 +5,7 @@
 pub mod acl;
 pub mod escape;
 pub mod http;
+pub mod names;
 pub mod principal;
 pub mod quotas;
 mod replacement;

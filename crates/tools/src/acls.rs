@@ -11,8 +11,11 @@ use std::{
 use clap::Args;
 use client::Client;
 use security::{
-    acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD},
+    acl::{
+        Acl, AclFields, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
+    },
     escape::Escaped,
+    names,
     principal::Principal,
 };
 use serde_json::{Value, json};
@@ -23,6 +26,8 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
+// In Kafka's tool `--cluster` is a resource, so the option for a named cluster has only its longer spelling here.
+#[command(mut_arg("cluster_name", |it| it.alias(None).long("cluster-name")))]
 pub struct AclsOptions {
     #[command(flatten)]
     connection: BrokerOrControllerOptions,
@@ -43,7 +48,7 @@ pub struct AclsOptions {
     /// The consumer group, or * for all; may be repeated
     #[arg(long, value_name = "group")]
     group: Vec<String>,
-    /// The cluster itself
+    /// The cluster itself, as a resource. With a name after it, it stands for --cluster-name
     #[arg(long)]
     cluster: bool,
     /// The transactional id, or * for all; may be repeated
@@ -125,6 +130,20 @@ impl ResourcePattern {
 }
 
 impl AclBinding {
+    /// Refuses a new ACL that cannot match the requests that its author means.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let Self { resource, entry } = self;
+        names::check_acl(&Acl::new(&AclFields {
+            resource_type: resource.kind.0,
+            pattern_type: resource.pattern_type.0,
+            name: resource.name.as_deref().unwrap_or_default(),
+            principal: &entry.principal,
+            host: &entry.host,
+            operation: entry.operation.0,
+            permission: entry.permission.0,
+        }))
+    }
+
     pub(crate) fn json(&self) -> Value {
         let Self { resource, entry } = self;
         json!({
@@ -272,15 +291,8 @@ impl AclsOptions {
         }
         let operations = self.operations()?;
         for resource in resources {
-            let possible = possible(resource.kind);
-            if !operations.iter().all(|operation| possible.contains(operation)) {
-                let possible: Vec<&str> = possible.iter().map(|it| it.name()).collect();
-                return usage(format!(
-                    "ResourceType {} only supports operations [{}]",
-                    resource.kind,
-                    possible.join(", ")
-                ));
-            }
+            let check = |it: &Operation| names::check_operation(resource.kind, *it);
+            operations.iter().try_for_each(check).map_err(ToolError::Usage)?;
             by_resource.insert(resource, self.entries(&operations)?);
         }
         Ok(by_resource)
@@ -328,37 +340,18 @@ impl AclsOptions {
     }
 }
 
-/// Returns the operations that are valid on a resource of this type.
-fn possible(kind: ResourceType) -> Vec<Operation> {
-    use Operation as O;
-    let configs = [O::DESCRIBE_CONFIGS, O::ALTER_CONFIGS];
-    let own: &[Operation] = match kind {
-        ResourceType::TOPIC => &[O::READ, O::WRITE, O::CREATE, O::DELETE, O::ALTER, O::DESCRIBE],
-        ResourceType::GROUP => &[O::READ, O::DELETE, O::DESCRIBE],
-        ResourceType::CLUSTER => {
-            &[O::CREATE, O::ALTER, O::DESCRIBE, O::CLUSTER_ACTION, O::IDEMPOTENT_WRITE]
-        }
-        ResourceType::TRANSACTIONAL_ID => &[O::WRITE, O::DESCRIBE, O::TWO_PHASE_COMMIT],
-        ResourceType::USER => &[O::CREATE_TOKENS, O::DESCRIBE_TOKENS],
-        _ => &[O::DESCRIBE],
-    };
-    let has_configs = [ResourceType::TOPIC, ResourceType::GROUP, ResourceType::CLUSTER];
-    let configs = configs.iter().filter(|_| has_configs.contains(&kind));
-    let all = own.iter().chain(configs).chain(&[O::ALL]);
-    all.copied().collect()
-}
-
 async fn add(
     client: &mut Client,
     by_resource: &AclsByResource,
     console: &mut ToolConsole,
 ) -> ToolResult {
+    let acls: Vec<_> = by_resource.iter().flat_map(bindings).collect();
+    acls.iter().try_for_each(AclBinding::check).map_err(ToolError::Refused)?;
     for (resource, entries) in by_resource {
         console.line(&format!("Adding ACLs for resource `{}`: ", resource_text(resource)))?;
         print_entries(" ", entries, console)?;
         console.line("")?;
     }
-    let acls: Vec<_> = by_resource.iter().flat_map(bindings).collect();
     Ok(requests::create(client, &acls).await?)
 }
 

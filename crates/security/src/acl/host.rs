@@ -36,6 +36,10 @@ impl HostPattern {
         &self.text
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.addresses == AddressSet::None
+    }
+
     pub(super) fn is_range(&self) -> bool {
         matches!(self.addresses, AddressSet::Range(..))
     }

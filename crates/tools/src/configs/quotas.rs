@@ -9,11 +9,14 @@ use kafka_protocol::messages::{
     describe_client_quotas_request::ComponentData,
     describe_client_quotas_response::EntryData as Described,
 };
-use security::quotas::key::{CLIENT_ID, IP, QuotaKey, USER};
+use security::{
+    names,
+    quotas::key::{CLIENT_ID, IP, QuotaKey, USER},
+};
 use serde_json::{Value, json};
 
 use super::{ConfigsOptions, added, deleted};
-use crate::{ToolConsole, ToolResult, refuse};
+use crate::{ToolConsole, ToolError, ToolResult, refuse};
 
 /// The types of entities that have quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,6 +115,15 @@ fn check(parts: &[QuotaEntityComponent], options: &ConfigsOptions) -> ToolResult
     }
     if options.alter && parts.iter().any(|part| part.name.is_none()) {
         return refuse("An entity name must be specified for every entity type");
+    }
+    for part in parts.iter().filter(|_| options.adds()) {
+        let name = part.name.as_deref().unwrap_or_default();
+        let checked = match part.kind {
+            QuotaEntityType::User => names::check_user(name),
+            QuotaEntityType::Client => names::check_exact("client id", name),
+            QuotaEntityType::Ip => Ok(()),
+        };
+        checked.map_err(ToolError::Refused)?;
     }
     for part in parts.iter().filter(|part| part.kind == QuotaEntityType::Ip) {
         if let Some(name) = part.name.as_ref().filter(|name| !name.is_empty())

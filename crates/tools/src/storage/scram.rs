@@ -45,6 +45,7 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
     };
     let name = values.remove("name").filter(|name| !name.is_empty());
     let name = name.ok_or("--add-scram needs a name")?;
+    security::names::check_user(name)?;
     let password = values.remove("password").filter(|it| !it.is_empty());
     let mut bytes = |field| {
         let decoded = values
