@@ -15,6 +15,7 @@
 
 pub mod avro;
 pub mod framing;
+pub mod incompatibility;
 pub mod json;
 pub mod json_schema;
 pub mod protobuf;

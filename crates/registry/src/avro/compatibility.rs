@@ -24,6 +24,8 @@ struct AvroComparison<'a> {
     mode: ReportMode,
     /// A JSON pointer into the reader's schema. The index of a union's branch is the writer's.
     path: String,
+    /// The innermost field on the path, after the name of its record.
+    field: Option<(&'a str, &'a str)>,
     depth: usize,
     messages: Vec<String>,
 }
@@ -62,6 +64,7 @@ pub(super) fn compare(
         verdicts: HashMap::new(),
         mode: ReportMode::Report,
         path: String::new(),
+        field: None,
         depth: 0,
         messages: Vec::new(),
     };
@@ -69,7 +72,7 @@ pub(super) fn compare(
     Ok(comparison.messages)
 }
 
-impl AvroComparison<'_> {
+impl<'a> AvroComparison<'a> {
     fn types(&mut self, reader: &AvroType, writer: &AvroType) -> Verdict {
         self.spend(1)?;
         let keywords = (reader.kind.keyword(self.reader), writer.kind.keyword(self.writer));
@@ -125,7 +128,7 @@ impl AvroComparison<'_> {
     }
 
     fn named(&mut self, reader_index: usize, writer_index: usize) -> Verdict {
-        let reader = &self.reader[reader_index];
+        let reader: &'a NamedType = &self.reader[reader_index];
         let writer = &self.writer[writer_index];
         let name_cost = cost(writer.name.full());
         self.spend(cost(reader.name.full()) - 1 + name_cost * (1 + reader.aliases.len()))?;
@@ -146,10 +149,9 @@ impl AvroComparison<'_> {
         self.verdicts.insert(key(self.mode), true);
         let mut verdict = has_name || self.differs("/name", AvroMismatch::Name(writer.name.full()));
         verdict &= match (&reader.body, &writer.body) {
-            (
-                NamedBody::Record { fields: reader, .. },
-                NamedBody::Record { fields: writer, .. },
-            ) => self.fields(reader, writer)?,
+            (NamedBody::Record { fields: read, .. }, NamedBody::Record { fields: written, .. }) => {
+                self.fields(reader.name.short(), read, written)?
+            }
             (
                 NamedBody::Enum { symbols: reader, default: None },
                 NamedBody::Enum { symbols: writer, .. },
@@ -164,11 +166,18 @@ impl AvroComparison<'_> {
         Ok(verdict)
     }
 
-    fn fields(&mut self, reader: &[AvroField], writer: &[AvroField]) -> Verdict {
+    fn fields(
+        &mut self,
+        record: &'a str,
+        reader: &'a [AvroField],
+        writer: &[AvroField],
+    ) -> Verdict {
         self.spend(writer.iter().map(|field| cost(&field.name)).sum())?;
         let written: HashMap<_, _> = writer.iter().map(|field| (&field.name, &field.ty)).collect();
         let mut reads_all = true;
+        let outer = self.field;
         for (index, field) in reader.iter().enumerate() {
+            self.field = Some((record, &field.name));
             let names = std::iter::once(&field.name).chain(&field.aliases);
             self.spend(names.clone().map(|name| cost(name)).sum())?;
             let mut matches = names.filter_map(|name| written.get_key_value(name));
@@ -184,6 +193,7 @@ impl AvroComparison<'_> {
                 Some((_, ty)) => self.inside(format_args!("{place}/type"), &field.ty, ty)?,
             };
         }
+        self.field = outer;
         Ok(reads_all)
     }
 
@@ -199,7 +209,8 @@ impl AvroComparison<'_> {
     fn differs(&mut self, tail: impl fmt::Display, difference: AvroMismatch<'_>) -> bool {
         if self.mode == ReportMode::Report && self.messages.len() < MESSAGES_MAX {
             let path = format!("{}{tail}", self.path);
-            self.messages.push(difference.message(if path.is_empty() { "/" } else { &path }));
+            let path = if path.is_empty() { "/" } else { &path };
+            self.messages.push(difference.message(self.field, path));
         }
         false
     }
@@ -212,7 +223,7 @@ impl AvroComparison<'_> {
 
 impl AvroMismatch<'_> {
     /// Formats the difference like Confluent's messages, with Java's error names and details.
-    fn message(self, path: &str) -> String {
+    fn message(self, field: Option<(&str, &str)>, path: &str) -> String {
         let (error_type, description, details) = match self {
             Self::Type(reader, writer) => (
                 "TYPE_MISMATCH",
@@ -248,18 +259,20 @@ impl AvroMismatch<'_> {
             }
             Self::NoDefault(field) => (
                 "READER_FIELD_MISSING_DEFAULT_VALUE",
-                "The reader's field has no default, and the writer lacks it",
+                "The writer has no value, and the reader no default,",
                 field.to_owned(),
             ),
             // Java throws an exception, which Confluent reports as an incompatibility.
             Self::Ambiguous(field) => (
                 "AMBIGUOUS_FIELD",
-                "The name and aliases of the reader's field match several fields of the writer",
+                "Several fields of the writer match the reader's name and aliases",
                 field.to_owned(),
             ),
         };
+        let field = field.map(|(record, name)| format!(" in the field {record:.200}.{name:.200}"));
+        let field = field.unwrap_or_default();
         format!(
-            "{{errorType:'{error_type}', description:'{description} (path '{path}')', additionalInfo:'{details:.500}'}}"
+            "{{errorType:'{error_type}', description:'{description}{field} (path '{path}')', additionalInfo:'{details:.500}'}}"
         )
     }
 }

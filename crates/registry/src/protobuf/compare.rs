@@ -96,11 +96,11 @@ impl ProtoComparison<'_> {
                 None => is_required(field).then_some(ProtoChange::RequiredRemoved),
             };
             if let Some(change) = change {
-                self.report(change, format_args!("{path}/{}", field.number));
+                self.report_field(change, path, field);
             }
         }
         for field in members(new).filter(|it| is_required(it) && member(old, it.number).is_none()) {
-            self.report(ProtoChange::RequiredAdded, format_args!("{path}/{}", field.number));
+            self.report_field(ProtoChange::RequiredAdded, path, field);
         }
     }
 
@@ -163,15 +163,21 @@ impl ProtoComparison<'_> {
                 && let Some(&kept) = kept.get(&old.oneofs[index])
                 && member(new, field.number).is_none_or(|it| it.presence != Presence::Oneof(kept))
             {
-                self.report(
-                    ProtoChange::OneofFieldRemoved,
-                    format_args!("{path}/{}/{}", old.oneofs[index], field.number),
-                );
+                let oneof = format_args!("{path}/{}/{}", old.oneofs[index], field.number);
+                self.report_named(ProtoChange::OneofFieldRemoved, &name_of(path, field), oneof);
             }
         }
     }
 
     fn report(&mut self, change: ProtoChange, path: impl Display) {
+        self.report_named(change, "", path);
+    }
+
+    fn report_field(&mut self, change: ProtoChange, path: &str, field: &LinkedField) {
+        self.report_named(change, &name_of(path, field), format_args!("{path}/{}", field.number));
+    }
+
+    fn report_named(&mut self, change: ProtoChange, name: &str, path: impl Display) {
         let (code, subject, predicate) = match change {
             ProtoChange::Package => (
                 "PACKAGE_CHANGED",
@@ -225,10 +231,15 @@ impl ProtoComparison<'_> {
         };
         if self.found.len() < MESSAGES_MAX {
             self.found.push(format!(
-                "{{errorType:\"{code}\", description:\"{subject} at path '#/{path}' {predicate}\"}}"
+                "{{errorType:\"{code}\", description:\"{subject}{name} at path '#/{path}' {predicate}\"}}"
             ));
         }
     }
+}
+
+/// Returns a space and the name of a field, after that of the message at `path`.
+fn name_of(path: &str, field: &LinkedField) -> String {
+    format!(" {:.200}.{:.200}", path.rsplit('/').next().unwrap_or_default(), field.name)
 }
 
 /// Returns the fields that the comparison sees: no extensions, and one field for each number.

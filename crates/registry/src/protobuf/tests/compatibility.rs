@@ -96,7 +96,7 @@ fn the_comparison_looks_inside_references() {
     assert!(reads(&with("message B { optional int64 x = 3; }"), &old));
     let found =
         with("message B { optional string x = 3; }").incompatibilities(&old, &mut 100).unwrap();
-    let expected = "{errorType:\"FIELD_SCALAR_KIND_CHANGED\", description:\"The field at path '#/B/3' has a scalar type of another encoding \
-        in the reader's schema\"}";
+    let expected = "{errorType:\"FIELD_SCALAR_KIND_CHANGED\", description:\"The field B.x at path '#/B/3' has a scalar type of another \
+        encoding in the reader's schema\"}";
     assert_eq!(found, [expected]);
 }
