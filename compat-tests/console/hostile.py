@@ -23,7 +23,10 @@ INSPECT = r"""
     const links = [...document.querySelectorAll("a[href]")].map(it => new URL(it.href));
     faults.push(...links.filter(it => it.origin !== location.origin).map(it => `a link to ${it}`));
     const titles = [...document.querySelectorAll("[title]")].map(it => it.title);
-    const text = [document.title, document.body.textContent, ...titles].join(" ");
+    // A text area has its value unchanged, because the form sends it back.
+    const body = document.body.cloneNode(true);
+    body.querySelectorAll("textarea").forEach(it => it.remove());
+    const text = [document.title, body.textContent, ...titles].join(" ");
     faults.push(...text.match(/.{0,40}[\0-\x08\x0b-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066-\u2069]/g) ?? []);
     const hasPreview = !!document.querySelector("form:valid button[value=preview]");
     return {faults, text, hasPreview, links: links.map(it => it.pathname + it.search).filter(it => !/^[^?]*(download|export)/.test(it))};
@@ -31,7 +34,8 @@ INSPECT = r"""
 
 
 def name(kind: str, special: str = BIDIRECTIONAL + CONTROL) -> str:
-    return f"javascript:{kind}{MARKUP}{special}"
+    """The tools refuse a new name that ends with an invisible character."""
+    return f"javascript:{kind}{MARKUP}{special}{special and '.'}"
 
 
 def text_stays_text(cluster: Cluster, browser: Browser) -> None:

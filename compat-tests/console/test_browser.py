@@ -8,7 +8,7 @@ import contextlib
 import pathlib
 import shutil
 
-from console import hostile, questions, scripts
+from console import forms, hostile, questions, scripts
 from console.cluster import Cluster
 from console.webdriver import Browser
 from harness.checks import Failure, say
@@ -20,6 +20,10 @@ STEPS = (
     questions.a_record_that_is_too_large,
     questions.order_4711,
     scripts.a_revoked_acl_ends_a_tail,
+    forms.a_double_click_writes_one_record,
+    forms.a_double_click_shifts_once,
+    forms.nothing_typed_is_lost,
+    forms.a_long_name_leaves_the_columns_in_view,
     hostile.text_stays_text,
     questions.a_group_behind_an_open_transaction,
     questions.a_group_that_is_stuck,

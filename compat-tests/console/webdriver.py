@@ -103,12 +103,12 @@ class Browser:
     @contextlib.contextmanager
     def without_script(self) -> Iterator[None]:
         """The pages' scripts do not run. Those of `evaluate` still do."""
-        def disable(value: bool) -> None:
-            self.command("/goog/cdp/execute", {"cmd": "Emulation.setScriptExecutionDisabled", "params": {"value": value}})
-
-        disable(True)
+        self.devtools("Emulation.setScriptExecutionDisabled", value=True)
         yield
-        disable(False)
+        self.devtools("Emulation.setScriptExecutionDisabled", value=False)
+
+    def devtools(self, command: str, **parameters: object) -> None:
+        self.command("/goog/cdp/execute", {"cmd": command, "params": parameters})
 
     def errors(self) -> list[str]:
         """The script errors, CSP reports and failed loads since the last call."""

@@ -3,12 +3,13 @@
 mod changes;
 mod clients;
 mod cluster;
+mod forms;
 mod groups;
 mod kafka;
 mod listener;
 mod login;
 mod permissions;
-mod records;
+pub(crate) mod records;
 mod refusals;
 mod topics;
 

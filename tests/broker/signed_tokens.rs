@@ -1,5 +1,6 @@
 //! OAUTHBEARER with tokens that an issuer has signed. The issuers are in this file, and publish their keys on loopback.
 
+mod console;
 mod own;
 
 use std::{

@@ -73,7 +73,16 @@ impl Http {
         self.try_call(method, target, body).expect("a response")
     }
 
-    /// The same, where the server may be gone.
+    /// Posts a form and follows the redirects, as a browser does.
+    pub(crate) fn submit(&self, target: &str, form: &str) -> Response {
+        let mut response = self.call("POST", target, form);
+        while let Some(next) = response.header("Location").map(str::to_owned) {
+            response = self.get(&next);
+        }
+        response
+    }
+
+    /// Like [`Self::call`], where the server may be gone.
     pub(crate) fn try_call(&self, method: &str, target: &str, body: &str) -> io::Result<Response> {
         let mut socket = TcpStream::connect(self.address)?;
         socket.set_read_timeout(Some(WAIT_TIMEOUT))?;

@@ -274,6 +274,16 @@ document.addEventListener("keydown", (event) => {
   field.select();
 });
 
+// The node refuses a form that is too large, and its page could not have the typed text.
+document.addEventListener("submit", (event) => {
+  const form = event.target;
+  if (!(form instanceof HTMLFormElement) || !form.dataset.sizeMax) return;
+  const params = [...new FormData(form)].map(([name, value]) => [name, String(value).replaceAll("\n", "\r\n")]);
+  if (String(new URLSearchParams(params)).length < Number(form.dataset.sizeMax) - 100) return;
+  event.preventDefault();
+  showConnection("This form is too large for the console. Shorten it, or use the command line.");
+});
+
 let typing = 0;
 document.addEventListener("input", ({ target }) => {
   const form = target instanceof Element && target.closest("form.search");

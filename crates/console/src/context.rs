@@ -19,16 +19,20 @@ use crate::{
     Console,
     login::AdmittedUser,
     node::{BrokerNode, ConsoleUser, HttpVisitor, UserRequest},
+    pages::changes::ChangeDrafts,
     reports::{BrokerQuery, QueryError, QueryResult},
     slots::Slot,
     ui::{PageError, PageResult, invalid},
 };
 
 /// The console's `client.id`, for quotas and logs.
-const CLIENT_ID: &str = "sordini-console";
+pub const CLIENT_ID: &str = "sordini-console";
 
 /// The longest wait for a broker. A page names a broker that is silent for longer, and is shown without its data.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The most pairs that are read from a query or a form. No page has nearly as many, and each takes far more memory than its text.
+const PARAMS_MAX: usize = 1000;
 
 /// The user and the URL of a request for a page. Every handler behind the login takes it as an extractor.
 #[derive(Clone)]
@@ -115,6 +119,10 @@ impl PageCx {
         let slot = self.console.streams.try_acquire(&self.user.principal, self.user.address.ip());
         let why = "You or this node have too many searches, tails and exports. Close one, and reload the page.";
         slot.ok_or_else(|| PageError::new(StatusCode::SERVICE_UNAVAILABLE, why))
+    }
+
+    pub(crate) fn drafts(&self) -> &ChangeDrafts {
+        &self.console.drafts
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
@@ -237,7 +245,7 @@ impl<S: Sync> FromRequestParts<S> for PageCx {
 
 impl Params {
     pub(crate) fn parse(encoded: &[u8]) -> Self {
-        Self(form_urlencoded::parse(encoded).into_owned().collect())
+        Self(form_urlencoded::parse(encoded).into_owned().take(PARAMS_MAX).collect())
     }
 
     pub(crate) fn of_uri(uri: &Uri) -> Self {

@@ -4,12 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{
     Extension,
-    body::to_bytes,
+    body::{Body, to_bytes},
     extract::{Request, State},
     http::{HeaderName, HeaderValue, StatusCode, header},
     middleware::Next,
     response::{IntoResponse, Redirect, Response},
 };
+use bytes::Bytes;
+use maud::html;
+use security::principal::Principal;
 use tokio::time::timeout;
 
 use crate::{
@@ -17,13 +20,14 @@ use crate::{
     context::PageCx,
     login,
     node::{ConsoleUser, HttpVisitor},
-    ui::{self, PageError, PageResult, invalid},
+    pages::changes,
+    ui::{self, PageError, PageResult},
 };
 
-/// The largest form, in bytes. It has room for a large schema.
-const FORM_SIZE_MAX: usize = 2 << 20;
+/// The longest wait for a request's body. A large record takes its time on a slow link.
+const BODY_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The longest wait for a request's body, and the longest wait for a slot to serve the request.
+/// The longest wait for a slot to serve a request.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 const HEADERS: [(HeaderName, &str); 5] = [
@@ -46,9 +50,14 @@ pub(crate) async fn admit(
     next: Next,
 ) -> Response {
     let Some(login) = login::of_request(&console, &visitor, request.headers()).await else {
-        let target = request.uri().path_and_query().filter(|_| request.method().is_safe());
-        let url = ui::url("/login", &[("next", target.map_or("/", |it| it.as_str()))]);
-        return Redirect::to(&url).into_response();
+        return match page_after_login(&console, &visitor, request).await {
+            Ok(next) => Redirect::to(&ui::url("/login", &[("next", &next)])).into_response(),
+            Err(PageError { status, message }) => {
+                let body =
+                    html! { p.error role="alert" { (message) } a href="/login" { "Log in" } };
+                ui::bare_page(status, "Your login has ended", body)
+            }
+        };
     };
     let cx = PageCx::new(Arc::clone(&console), login, &visitor, request.uri());
     if !request.method().is_safe() && cx.is_read_only() {
@@ -62,6 +71,23 @@ pub(crate) async fn admit(
     }
 }
 
+/// Returns the page that a request without a login leads to after the login. The values of a form are kept for that page.
+async fn page_after_login(
+    console: &Console,
+    visitor: &HttpVisitor,
+    request: Request,
+) -> PageResult<String> {
+    let (head, body) = request.into_parts();
+    if head.method.is_safe() {
+        return Ok(head.uri.path_and_query().map_or("/", |it| it.as_str()).to_owned());
+    }
+    let anonymous = Principal::anonymous();
+    let turn = console.late_forms.acquire(&anonymous, visitor.address.ip());
+    let _turn = timeout(WAIT_MAX, turn).await.map_err(|_| busy())?;
+    let body = read(body).await?;
+    Ok(changes::keep_for_login(&console.drafts, &head.uri, &body).unwrap_or_else(|| "/".to_owned()))
+}
+
 /// Serves the request once it has a slot. The body is read first, so that a slow sender delays no other request.
 async fn in_turn(
     console: &Console,
@@ -70,18 +96,35 @@ async fn in_turn(
     next: Next,
 ) -> PageResult<Response> {
     let (head, body) = request.into_parts();
-    let body = timeout(WAIT_MAX, to_bytes(body, FORM_SIZE_MAX)).await;
-    let Ok(Ok(body)) = body else {
-        let why = "The form is too large, or has not arrived in time.";
-        return Err(invalid(why));
-    };
-    let Ok(_turn) =
-        timeout(WAIT_MAX, console.pages.acquire(&user.principal, user.address.ip())).await
-    else {
-        let why = "The console is busy with other pages. Try again.";
-        return Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, why));
-    };
+    let body = read(body).await?;
+    let turn = console.pages.acquire(&user.principal, user.address.ip());
+    let _turn = timeout(WAIT_MAX, turn).await.map_err(|_| busy())?;
     Ok(next.run(Request::from_parts(head, body.into())).await)
+}
+
+async fn read(body: Body) -> PageResult<Bytes> {
+    let refusal = |status, why: &str| {
+        PageError::new(
+            status,
+            format!(
+                "Nothing was changed, because {why}. Your browser's Back button leads to the form."
+            ),
+        )
+    };
+    let body = timeout(BODY_WAIT_MAX, to_bytes(body, form_size_max())).await;
+    let body =
+        body.map_err(|_| refusal(StatusCode::REQUEST_TIMEOUT, "the form has not arrived in time"))?;
+    body.map_err(|_| refusal(StatusCode::PAYLOAD_TOO_LARGE, "the form is too large or incomplete"))
+}
+
+/// Returns the size of the largest form. It has room for a record of 1 MiB, of which a browser sends each line feed as six bytes.
+pub(crate) fn form_size_max() -> usize {
+    protocol::memory::scaled(8 << 20).max(2 << 20)
+}
+
+fn busy() -> PageError {
+    let why = "The console is busy with other pages. Try again.";
+    PageError::new(StatusCode::SERVICE_UNAVAILABLE, why)
 }
 
 pub(crate) fn read_only() -> PageError {

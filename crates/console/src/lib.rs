@@ -24,6 +24,7 @@
 //!   (`services/activity/src/last_states.rs`).
 //! - A list costs a constant number of requests for each broker. They are sent together, and the page names a broker that has not
 //!   responded in 2 s.
+//! - A change is kept as a draft at the node that previews it, so that it is made only once (`pages/changes.rs`).
 //! - A search leaves no state at a broker. It runs in steps of 200 ms, each authorized again, and its URL holds the remaining offsets.
 //! - The server renders everything, so no number passes through JavaScript's floats, and pages work without script.
 
@@ -49,7 +50,7 @@ use axum::{Router, middleware::from_fn_with_state};
 use parking_lot::Mutex;
 
 pub use self::{context::CLIENT_ID, pages::audit::search_audit};
-use self::{node::BrokerNode, sessions::Sessions, slots::FairSlots};
+use self::{node::BrokerNode, pages::changes::ChangeDrafts, sessions::Sessions, slots::FairSlots};
 
 /// The most pages that are rendered at a time. Further requests wait, so that browsers cannot take the CPUs from producers.
 const PAGES_MAX: usize = 8;
@@ -57,11 +58,16 @@ const PAGES_MAX: usize = 8;
 /// The most searches, tails and exports that stream at a time. Further ones are refused.
 const STREAMS_MAX: usize = 16;
 
+/// The most forms without a login that are read at a time.
+const LATE_FORMS_MAX: usize = 2;
+
 /// The state of one node's console.
 struct Console {
     node: Arc<dyn BrokerNode>,
     sessions: Mutex<Sessions>,
+    drafts: ChangeDrafts,
     pages: FairSlots,
+    late_forms: FairSlots,
     streams: FairSlots,
 }
 
@@ -80,7 +86,9 @@ impl Console {
         Arc::new(Self {
             node,
             sessions: Mutex::default(),
+            drafts: ChangeDrafts::default(),
             pages: FairSlots::new(PAGES_MAX),
+            late_forms: FairSlots::new(LATE_FORMS_MAX),
             streams: FairSlots::new(STREAMS_MAX),
         })
     }

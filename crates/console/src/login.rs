@@ -21,6 +21,7 @@ use crate::{
     Console,
     context::Params,
     node::{HttpVisitor, Login},
+    pages::changes::DRAFT,
     ui,
 };
 
@@ -122,6 +123,9 @@ fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&s
     let has_tokens = offers(|it| *it == SaslMechanism::OAuthBearer);
     let body = html! {
         p { "Use your Kafka account of the listener " code { (listener) } ". Its ACLs hold here too." }
+        @if next(params).contains(&format!("?{DRAFT}=")) {
+            p.notice role="status" { "Your login has ended. After you log in, you see your change again." }
+        }
         @if let Some(error) = error { p.error role="alert" { (error) } }
         form method="post" action="/login" {
             input type="hidden" name="next" value=(next(params));

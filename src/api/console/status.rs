@@ -12,7 +12,7 @@ use console::reports::{
 use host::process::version::BuildInfo;
 use network::clock;
 use replication::partition::{Partition, PartitionName};
-use security::acl::access::RequestAccess;
+use security::{acl::access::RequestAccess, sasl::client::SaslCredentials};
 
 use super::{QueryCall, topics::late_copies};
 use crate::broker::{
@@ -85,6 +85,7 @@ fn status(broker: &Broker, access: &RequestAccess) -> NodeStatus {
         is_registry_unread: age.is_none()
             && registry.listener.is_some()
             && broker.image().topic(&registry.topic).is_some(),
+        scram_accounts: scram_accounts(broker),
         ..NodeStatus::default()
     };
 
@@ -112,6 +113,18 @@ fn status(broker: &Broker, access: &RequestAccess) -> NodeStatus {
         }
     }
     status
+}
+
+fn scram_accounts(broker: &Broker) -> Vec<(String, String)> {
+    let config = broker.fixed_config();
+    let own = config.inter_broker_credentials.iter().chain(&config.controller_credentials);
+    let accounts = own.filter_map(|credentials| match &**credentials {
+        SaslCredentials::Scram { user, hash, by_token: false, .. } => {
+            Some((user.clone(), hash.mechanism().to_owned()))
+        }
+        _ => None,
+    });
+    accounts.collect()
 }
 
 fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<DirectoryReport> {

@@ -1,10 +1,10 @@
 //! Changes: each does what its preview says, as does the command that the preview shows.
 
-use std::{path::Path, process::Command};
+use std::{collections::BTreeSet, fs, path::Path, process::Command, thread};
 
 use regex::Regex;
 
-use super::until_shown;
+use super::{forms::SentForm, until_shown};
 use crate::{
     common::{
         TestBroker, batch,
@@ -15,7 +15,7 @@ use crate::{
     tools::transactions::write,
 };
 
-const SETTINGS: [(&str, &str); 9] = [
+pub(super) const SETTINGS: [(&str, &str); 9] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("allow.everyone.if.no.acl.found", "true"),
     ("auto.leader.rebalance.enable", "false"),
@@ -39,7 +39,12 @@ sordini configs @ --alter --user eve --add-config 'SCRAM-SHA-256=[password=x]'
 "#;
 
 /// The action with its values, a part of the preview, and a command that succeeds only after the change. None needs another.
-const CHANGES: [(&str, &str, &str); 25] = [
+const CHANGES: [(&str, &str, &str); 27] = [
+    (
+        "send-again?topic=moved&partition=0&offset=0&to=led",
+        "This appends one record to led-0",
+        "get-offsets @ --topic led | grep -x led:0:1",
+    ),
     (
         "create-topic?topic=new&partitions=3&configs=cleanup.policy%3Dcompact,delete",
         "The topic new is created with 3 partitions and replication factor 3.",
@@ -79,7 +84,7 @@ const CHANGES: [(&str, &str, &str); 25] = [
         "delete-topic?topic=a.b",
         "The group billing loses its offsets in the topic, and has not consumed up to 2 of these records. \
          The queue jobs loses its offsets in the topic.",
-        "topics @ --list --topic 'a.b' | xargs | grep -x axb",
+        "topics @ --list --topic 'a.+b' | xargs | grep -x axb",
     ),
     (
         "undelete-topic?topic=gone",
@@ -146,6 +151,11 @@ const CHANGES: [(&str, &str, &str); 25] = [
         "write-record?topic=axb&key=k&value=it's+new",
         "This appends one record to axb-",
         "get-offsets @ --topic axb | grep -E 'axb:[0-3]:1'",
+    ),
+    (
+        "write-record?topic=moved&value=/w%3D%3D&value_format=base64&headers=a:+b",
+        r#"Headers "a" = "b""#,
+        r#"consume @ --topic moved --from-beginning --to-end --json | grep '"value":"/w==".*"name":"a".*"value":"b"'"#,
     ),
     (
         "subscribe?client=shop,1",
@@ -216,13 +226,49 @@ impl Cluster {
 }
 
 #[test]
-fn a_confirmation_does_what_the_preview_says() {
+fn a_confirmation_does_once_what_the_preview_says_however_often_it_is_sent() {
     let cluster = Cluster::start();
+    let console = cluster.first.console();
+    let confirm_often = |target: &str, preview: &Response| {
+        let name = found(preview, "Type <code>([^<]*)");
+        let form = SentForm::of(preview, &[("name", &name), ("secret", "geheim")]);
+        let [first, second] = thread::scope(|scope| {
+            let clicks = [(); 2].map(|()| scope.spawn(|| form.send(&console)));
+            clicks.map(|it| it.join().expect("it gets a response"))
+        });
+        let late = console.call("POST", &form.action, &form.body);
+        let url = late.header("Location").unwrap_or_else(|| panic!("{target}: {}", late.text()));
+        for page in [second, console.get(url), console.get(url)] {
+            assert_eq!(page.text(), first.text(), "{target}");
+        }
+        assert!(
+            first.text().contains(" Result ") && !first.body.contains("geheim"),
+            "{target}: {}",
+            first.text()
+        );
+        first
+    };
     cluster.check_changes(|target, preview| {
-        let result = confirm(&cluster.first.console(), target, preview);
+        let result = confirm_often(target, preview);
         assert_eq!(result.status, 200, "{target}: {}", result.text());
-        assert!(!result.body.contains("geheim"), "{target}");
     });
+    // No command shows that these two have run.
+    let others = ["balance?", "cancel-balancing?"];
+    for target in others {
+        confirm_often(target, &preview(&console, target));
+    }
+    let targets = CHANGES.iter().map(|it| it.0).chain(others);
+    let sent = targets.filter_map(|it| Some(it.split_once('?')?.0.to_owned()));
+    assert_eq!(sent.collect::<BTreeSet<_>>(), all_actions());
+}
+
+/// Reads the names of all kinds of changes from the console's source.
+fn all_actions() -> BTreeSet<String> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/console/src/pages/changes");
+    let files = fs::read_dir(directory).expect("it is a directory");
+    let source: String = files.filter_map(|it| fs::read_to_string(it.ok()?.path()).ok()).collect();
+    let names = Regex::new(r#"= ChangeKind \{\s*name: "([^"]+)""#).expect("it is valid");
+    names.captures_iter(&source).map(|it| it[1].to_owned()).collect()
 }
 
 #[test]
@@ -296,7 +342,7 @@ fn no_change_is_offered_that_loses_the_state_of_an_internal_topic() {
         "sordini groups @ --reset-offsets --group billing --topic orders --to-offset 0 --execute"
     ));
     let (console, topic) = (broker.console(), "__consumer_offsets");
-    let submit = |target: &str| console.call("POST", &format!("/change/{target}"), "step=preview");
+    let submit = |target: &str| console.submit(&format!("/change/{target}"), "step=preview");
     for target in [
         format!("add-partitions?topic={topic}&partitions=2"),
         format!("delete-records?topic={topic}"),
@@ -328,17 +374,33 @@ fn no_change_is_offered_that_loses_the_state_of_an_internal_topic() {
 }
 
 #[test]
-fn the_removal_of_an_unlimited_retention_gets_a_warning() {
-    let broker = TestBroker::start_with(&[CONSOLE]);
+fn a_retention_gets_a_warning_only_if_it_becomes_shorter() {
+    let broker = TestBroker::start_with(&[CONSOLE, ("log.retention.hours", "168")]);
     let mut client = broker.client();
     client.create_topic_with("audit", 1, &[("retention.ms", "-1")]);
+    client.create_topic_with("two-days", 1, &[("retention.ms", "172800000")]);
+    client.create_topic_with("month", 1, &[("retention.ms", "2592000000")]);
     client.create_topic("clicks", 1);
-    let warns = |topic| {
-        let target =
-            format!("set-config?type=topics&name={topic}&key=retention.ms&operation=delete");
-        (preview(&broker.console(), &target).text()).contains("may delete records")
+    let warns = |values: &str| {
+        let text = preview(&broker.console(), &format!("set-config?{values}")).text();
+        text.contains("may delete records")
     };
-    assert!(warns("audit") && !warns("clicks"));
+    for (topic, expected) in
+        [("audit", true), ("month", true), ("two-days", false), ("clicks", false)]
+    {
+        assert_eq!(
+            warns(&format!("name={topic}&key=retention.ms&operation=delete")),
+            expected,
+            "{topic}"
+        );
+    }
+    for (value, expected) in [("172800000", true), ("2592000000", false)] {
+        assert_eq!(
+            warns(&format!("type=brokers&key=log.retention.ms&value={value}")),
+            expected,
+            "{value}"
+        );
+    }
 }
 
 #[test]
@@ -379,7 +441,7 @@ fn subjects_are_listed_compared_and_tried() {
     let tried = preview(&console, "register-schema?subject=orders-value&schema=%22int%22");
     assert!(tried.text().contains("is not compatible with orders-value at the level BACKWARD"));
     assert!(!tried.body.contains(r#"value="apply""#));
-    assert!(tried.text().contains("oldSchemaVersion: 2"));
+    assert!(tried.text().contains("compared with version 2"));
 }
 
 #[test]
@@ -395,7 +457,7 @@ fn a_subject_is_hidden_from_a_user_who_may_not_describe_its_topic() {
 #[track_caller]
 pub(super) fn preview(console: &Http, target: &str) -> Response {
     let (action, values) = target.split_once('?').expect("it has values");
-    let preview = console.call("POST", &format!("/change/{action}"), values);
+    let preview = console.submit(&format!("/change/{action}"), values);
     assert_eq!(preview.status, 200, "{target}: {}", preview.text());
     preview
 }
@@ -407,18 +469,18 @@ pub(super) fn confirm(console: &Http, target: &str, preview: &Response) -> Respo
     let previewed = previewed.replace('%', "%25").replace('&', "%26").replace('+', "%2B");
     let name = found(preview, "Type <code>([^<]*)");
     let form = format!("step=apply&previewed={previewed}&name={name}&secret=geheim");
-    console.call("POST", &format!("/change/{action}"), &form)
+    console.submit(&format!("/change/{action}"), &form)
 }
 
 /// The text of the pattern's group in a page. Empty if there is none.
-fn found(page: &Response, pattern: &str) -> String {
+pub(super) fn found(page: &Response, pattern: &str) -> String {
     let captures = Regex::new(pattern).expect("it is valid").captures(&page.body);
     let text = captures.map(|it| it[1].to_owned()).unwrap_or_default();
     text.replace("&quot;", "\"").replace("&amp;", "&")
 }
 
 /// Whether a script succeeds.
-fn shell(broker: &TestBroker, script: &str) -> bool {
+pub(super) fn shell(broker: &TestBroker, script: &str) -> bool {
     let running = broker.running.as_ref().expect("it runs");
     let mut script = script.replace(" @ ", &format!(" -b {} ", broker.address));
     if let Some(address) = running.registry_address() {

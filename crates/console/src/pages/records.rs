@@ -6,7 +6,6 @@ mod export;
 pub(super) mod producing;
 mod progress;
 pub(super) mod record;
-mod resend;
 mod search;
 mod status;
 mod streams;
@@ -54,8 +53,6 @@ pub(super) fn routes() -> Router {
         .route("/topic/records/export", get(export::serve))
         .route("/record", get(record::page))
         .route("/record/download", get(record::download))
-        .route("/record/send", get(resend::preview).post(resend::send))
-        .route("/record/sent", get(resend::sent))
 }
 
 async fn page(cx: PageCx) -> PageResult<Response> {

@@ -140,7 +140,7 @@ async fn subject(cx: PageCx) -> PageResult<Page> {
         }
         (ui::card(&format!("Version {number}"), ui::facts(&facts)))
         @if let Some(other) = other {
-            (ui::card(&format!("Changes from version {}", other.version), diff::render(&other.pretty(), &text)))
+            (ui::card(&format!("Changes from version {}", other.version), diff::render(&other.pretty(), &text, &[])))
         }
         (ui::card("Schema", ui::code(&text)))
     };

@@ -32,6 +32,9 @@ macro_rules! sentence {
     }};
 }
 
+/// A table may break the text of a longer link into lines, to keep its columns in view.
+const SHORT_LINK_SIZE_MAX: usize = 24;
+
 /// A sentence with its links and styles, or a part of one.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Sentence(Vec<SentencePart>);
@@ -119,6 +122,9 @@ impl ToHtml for Sentence {
                     TextStyle::Strong => html! { strong { (inner) } },
                     TextStyle::Emphasis => html! { em { (inner) } },
                     TextStyle::Muted => html! { span.muted { (inner) } },
+                    TextStyle::Link(url) if SHORT_LINK_SIZE_MAX < inner.to_text().len() => {
+                        html! { a.long href=(url) { (inner) } }
+                    }
                     TextStyle::Link(url) => html! { a href=(url) { (inner) } },
                     TextStyle::Time(at) => html! { time datetime=(at) title=(at) { (inner) } },
                 },

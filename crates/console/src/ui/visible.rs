@@ -9,20 +9,22 @@ use security::escape::{Escaped, is_special};
 
 /// The HTML of a page or of a stream's event, with special characters made visible.
 ///
-/// `pre` and `textarea` keep their line feeds and tabs. Hidden fields and options keep their values, which a form must send back unchanged.
+/// `pre` keeps its line feeds and tabs. Text areas, hidden fields and options keep their values, which a form must send back unchanged.
 pub(crate) fn fragment(markup: Html) -> String {
     let html = markup.into_string();
     let mut visible = String::with_capacity(html.len());
     let mut kept = "";
     for piece in html.split_inclusive('>') {
         let (text, tag) = piece.split_at(piece.find('<').unwrap_or(piece.len()));
-        push(&mut visible, text, kept);
         let name = tag.split([' ', '>']).next().unwrap_or_default();
+        if name == "</textarea" {
+            visible.push_str(text)
+        } else {
+            push(&mut visible, text, kept)
+        }
         match name {
             "<pre" => kept = "\n\t",
-            // Carriage returns are kept too, because browsers send the lines of a textarea with them.
-            "<textarea" => kept = "\r\n\t",
-            "</pre" | "</textarea" => kept = "",
+            "</pre" => kept = "",
             _ => {}
         }
         if name == "<option" || name == "<input" && tag.contains(r#" type="hidden""#) {
@@ -66,7 +68,7 @@ mod tests {
         let text = "\r\n\t\0";
         assert_eq!(
             fragment(html! { pre.code { b { (text) } } (text) textarea { (text) } (text) }),
-            "<pre class=\"code\"><b>\\r\n\t\\u0000</b></pre>\\r\\n\\t\\u0000<textarea>\r\n\t\\u0000</textarea>\\r\\n\\t\\u0000"
+            "<pre class=\"code\"><b>\\r\n\t\\u0000</b></pre>\\r\\n\\t\\u0000<textarea>\r\n\t\0</textarea>\\r\\n\\t\\u0000"
         );
     }
 

@@ -3,10 +3,8 @@
 use client::{Client, refused};
 use cluster::QuotaEntity;
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
-    DeleteAclsRequest,
+    AlterClientQuotasRequest, CreateAclsRequest, DeleteAclsRequest,
     alter_client_quotas_request::{EntityData, EntryData, OpData},
-    alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
     create_acls_request::AclCreation,
     delete_acls_request::DeleteAclsFilter,
 };
@@ -15,20 +13,22 @@ use security::{
     acl::{
         Acl, AclFields, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD,
     },
-    principal::Principal,
+    names,
     quotas::key::{CLIENT_ID, IP, USER},
-    sasl::scram::{ITERATIONS, ScramHash, new_salt},
+    sasl::scram::{ITERATIONS, ScramHash},
 };
 
 use super::{
     ChangeKind,
     command::ToolCommand,
     form::Field,
-    plan::{BackLink, ChangePlan, counted},
+    plan::{BackLink, ChangePlan, counted, effective},
 };
 use crate::{
     context::{PageCx, Params},
-    ui::{self, PageError, PageResult, Section, Sentence, invalid},
+    pages::words::{self, finding},
+    reports::status::StatusQuery,
+    ui::{self, Level, PageError, PageResult, Section, Sentence, invalid},
 };
 
 /// The name of the default entity, whose quota holds for all entities without one of their own.
@@ -120,7 +120,7 @@ pub(super) const SET_PASSWORD: ChangeKind = ChangeKind {
             "SCRAM-SHA-512",
         ]),
     ],
-    plan: |cx, form| Box::pin(async move { set_password(&cx, &form) }),
+    plan: |cx, form| Box::pin(async move { set_password(&cx, &form).await }),
 };
 
 pub(super) const DELETE_USER: ChangeKind = ChangeKind {
@@ -128,11 +128,12 @@ pub(super) const DELETE_USER: ChangeKind = ChangeKind {
     title: "Delete user",
     section: Section::Access,
     fields: &[Field::required("user", "User")],
-    plan: |cx, form| Box::pin(async move { delete_user(&cx, &form) }),
+    plan: |cx, form| Box::pin(async move { delete_user(&cx, &form).await }),
 };
 
 fn add_acl(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let acl = acl(cx, form)?;
+    effective(names::check_acl(&acl))?;
     if cx.image().acls.contains(&acl) {
         return Err(invalid("This ACL exists already."));
     }
@@ -156,6 +157,7 @@ fn add_acl(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
         "A resource without any ACL is open to all users here. With this ACL, it is closed to all that no ACL allows, but for super users."
     };
     let plan = plan.effect(sentence! { "A new ACL " (rule(&acl)) "." });
+    let plan = with_cluster_action_risk(plan, cx, &acl, Permission::DENY);
     Ok(plan.warning_if(decides_openness(cx, &acl), closes))
 }
 
@@ -187,6 +189,7 @@ fn remove_acl(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     });
     let opens = sentence! { "This is the last ACL of its pattern. A resource without any ACL is open to all users here." };
     let plan = plan.effect(sentence! { "The ACL is removed that " (rule(&acl)) "." });
+    let plan = with_cluster_action_risk(plan, cx, &acl, Permission::ALLOW);
     Ok(plan.warning_if(decides_openness(cx, &acl), opens))
 }
 
@@ -194,10 +197,6 @@ fn acl(cx: &PageCx, form: &Params) -> PageResult<Acl> {
     require(cx, Operation::DESCRIBE)?;
     if cx.config().authorizer.is_none() {
         return Err(invalid("The broker has no authorizer.class.name, so it keeps no ACLs."));
-    }
-    let principal = form.get("principal");
-    if Principal::parse(principal).is_none() {
-        return Err(invalid("A principal has a type and a name, as in User:alice."));
     }
     let name = match (form.get("resource_type"), form.get("resource_name")) {
         ("CLUSTER", "") => CLUSTER_NAME,
@@ -210,7 +209,7 @@ fn acl(cx: &PageCx, form: &Params) -> PageResult<Acl> {
         resource_type: ResourceType::parse(form.get("resource_type")).map_or(0, |it| it.0),
         pattern_type: PatternType::parse(form.get("pattern")).map_or(0, |it| it.0),
         name,
-        principal,
+        principal: form.get("principal"),
         host: host.unwrap_or(WILDCARD),
         operation: Operation::parse(form.get("operation")).map_or(0, |it| it.0),
         permission: Permission::parse(form.get("permission")).map_or(0, |it| it.0),
@@ -229,6 +228,25 @@ fn rule(acl: &Acl) -> Sentence {
         else { sentence! { "the " (kind) " " [Strong: (acl.name)] } })
         ", from " [if acl.host() == WILDCARD => { "any host" } else { (acl.host()) }]
     }
+}
+
+/// Warns of a change that takes CLUSTER_ACTION from a principal. That is the case if the ACL has the permission `harmful`.
+fn with_cluster_action_risk(
+    plan: ChangePlan,
+    cx: &PageCx,
+    acl: &Acl,
+    harmful: Permission,
+) -> ChangePlan {
+    let config = cx.config();
+    let is_super_user =
+        config.authorizer.as_ref().is_some_and(|it| it.super_users.contains(&*acl.principal));
+    let takes_it = acl.permission == harmful
+        && acl.resource_type == ResourceType::CLUSTER
+        && [Operation::CLUSTER_ACTION, Operation::ALL].contains(&acl.operation);
+    let risk = sentence! {
+        "Brokers need CLUSTER_ACTION unless they are super users. If they authenticate as " [Strong: (acl.principal)] ", they can stop replicating."
+    };
+    plan.warning_if(takes_it && !is_super_user, risk)
 }
 
 /// Whether `allow.everyone.if.no.acl.found` holds, and no other ACL has the same pattern.
@@ -278,6 +296,11 @@ async fn set_quota(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
         let name = form.get(field);
         if name.is_empty() {
             continue;
+        }
+        match kind {
+            USER if limit.is_some() => effective(names::check_user(name))?,
+            CLIENT_ID if limit.is_some() => effective(names::check_exact("client id", name))?,
+            _ => {}
         }
         names.push(format!("{field} {name}"));
         let name = (name != DEFAULT_ENTITY).then(|| name.to_owned());
@@ -330,10 +353,11 @@ async fn set_quota(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     Ok(plan.effect(effect).details("Limit", facts).basis(format!("{old:?}")))
 }
 
-fn set_password(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
+async fn set_password(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let user = form.get("user").to_owned();
     let wanted = form.get("mechanism");
     let old = credentials(cx, &user)?;
+    effective(names::check_user(&user))?;
     let mut new = HASHES.to_vec();
     new.retain(|hash| wanted == "both" || wanted == hash.mechanism());
     let kept: Vec<ScramHash> = old.iter().copied().filter(|it| !new.contains(it)).collect();
@@ -348,31 +372,22 @@ fn set_password(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     });
     let parts: Vec<String> = starts.chain(["]".to_owned()]).collect();
     let command = user_command(cx, &user).option_with_password("add-config", &parts);
+    let (name, hashes) = (user.clone(), new.clone());
     let mut plan =
-        ChangePlan::new(cx, command, back_to_users(), move |client, password| async move {
-            let iterations = *ITERATIONS.start();
-            let requests = new.into_iter().map(|hash| {
-                let salt = new_salt();
-                let upsertion = ScramCredentialUpsertion::default()
-                    .with_name(user.clone().into())
-                    .with_mechanism(hash.code())
-                    .with_iterations(iterations.cast_signed())
-                    .with_salted_password(hash.salted_password(&password, &salt, iterations).into())
-                    .with_salt(salt.into());
-                AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
-            });
-            let requests = requests.collect();
-            alter_credentials(client, requests).await?;
-            Ok(format!("Set the password of {user}."))
+        ChangePlan::new(cx, command, back_to_users(), move |mut client, password| async move {
+            for hash in hashes {
+                client.set_password(&name, hash, *ITERATIONS.start(), &password).await?;
+            }
+            Ok(format!("Set the password of {name}."))
         });
     plan.secret_label = Some("New password");
     let stays = sentence! { "The old password stays valid for " (mechanisms(&kept, " and ")) "." };
     let plan = plan.effect(effect).warning_if(!kept.is_empty(), stays);
     let plan = plan.warning_if(is_own, sentence! { "This is your own account." });
-    Ok(plan.basis(mechanisms(&old, ",")))
+    Ok(with_risk_for_nodes(plan.basis(mechanisms(&old, ",")), cx, &user, &new).await)
 }
 
-fn delete_user(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
+async fn delete_user(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let user = form.get("user");
     let old = credentials(cx, user)?;
     if old.is_empty() {
@@ -381,37 +396,50 @@ fn delete_user(cx: &PageCx, form: &Params) -> PageResult<ChangePlan> {
     let acl_count = cx.image().acls.of_principal(&format!("User:{user}")).count();
     let effect = sentence! {
         "The user " [Strong: (user)] " loses the password for " (mechanisms(&old, " and ")) ". "
-        "Kafka connections that are open stay until they authenticate again."
+        "The brokers close its connections, and end its delegation tokens."
     };
     let stay = sentence! { "The user keeps " (counted(acl_count, "ACL")) ", as would a new user of this name." };
-    let requests = old.iter().map(|hash| {
-        let deletion = ScramCredentialDeletion::default()
-            .with_name(user.to_owned().into())
-            .with_mechanism(hash.code());
-        AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])
-    });
-    let requests = requests.collect();
-    let done = format!("Deleted the user {user}.");
+    let (name, hashes) = (user.to_owned(), old.clone());
     let command = user_command(cx, user).option("delete-config", mechanisms(&old, ","));
-    let plan = ChangePlan::new(cx, command, back_to_users(), move |client, _| async move {
-        alter_credentials(client, requests).await.map(|()| done)
+    let plan = ChangePlan::new(cx, command, back_to_users(), move |mut client, _| async move {
+        for hash in hashes {
+            client.delete_password(&name, hash).await?;
+        }
+        Ok(format!("Deleted the user {name}."))
     });
     let plan = plan.effect(effect).warning_if(0 < acl_count, stay);
     let plan = plan.warning_if(is_own(cx, user), sentence! { "This is your own account." });
-    Ok(plan.basis(mechanisms(&old, ",")).confirmed_by(user))
+    let plan = plan.basis(mechanisms(&old, ",")).confirmed_by(user);
+    Ok(with_risk_for_nodes(plan, cx, user, &old).await)
 }
 
-/// Sends the requests one after another, because a broker takes only one change of a user in a request.
-async fn alter_credentials(
-    mut client: Client,
-    requests: Vec<AlterUserScramCredentialsRequest>,
-) -> PageResult<()> {
-    for request in requests {
-        for result in client.any(0, &request).await?.results {
-            refused(result.error_code, result.error_message.as_ref())?;
-        }
+/// Warns if nodes authenticate with one of the passwords that the change ends, and then makes the user type a consent.
+async fn with_risk_for_nodes(
+    plan: ChangePlan,
+    cx: &PageCx,
+    user: &str,
+    ended: &[ScramHash],
+) -> ChangePlan {
+    let statuses = cx.query_all(&StatusQuery).await;
+    let is_ended = |(name, mechanism): &(String, String)| {
+        name == user && ended.iter().any(|it| it.mechanism() == mechanism)
+    };
+    let users = statuses.reports.iter().filter(|it| it.1.scram_accounts.iter().any(is_ended));
+    let ids: Vec<i32> = users.map(|it| it.0).collect();
+    if ids.is_empty() {
+        let unknown = statuses.missing.iter().map(|(id, _)| {
+            let sentence = sentence! { (words::node(*id)) " does not report, so it is unknown whether that node uses this account." };
+            finding(Level::Unknown, sentence)
+        });
+        return plan.findings(unknown);
     }
-    Ok(())
+    let risk = sentence! {
+        [Strong: "The nodes use this account."] " It is in the " [Code: "sasl.jaas.config"] " of "
+        (if ids.len() == 1 { "node " } else { "the nodes " }) (words::nodes(&ids)) ". "
+        "Afterwards, such a node cannot connect to the others, and cannot rejoin after a restart. "
+        "Create another account with the same permissions, and move the nodes to it first."
+    };
+    plan.findings([finding(Level::Critical, risk)]).confirmed_by("lock the nodes out")
 }
 
 /// Returns the mechanisms for which the user has a password.

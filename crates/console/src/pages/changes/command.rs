@@ -11,10 +11,13 @@ use crate::{context::PageCx, ui};
 const PASSWORD: &str = r#""$PASSWORD""#;
 
 #[derive(Clone)]
-pub(super) struct ToolCommand {
+pub(in crate::pages) struct ToolCommand {
     /// The command line, with its words already quoted.
     line: String,
-    input: Option<String>,
+    /// The command whose output this one reads.
+    source: Option<String>,
+    /// A sentence on how the command differs from the change, if it does.
+    difference: Option<&'static str>,
     /// Whether the options of the `sordini` command can express the change.
     exists: bool,
 }
@@ -29,17 +32,17 @@ impl ToolCommand {
         Self::bare(tool).option("bootstrap-server", address.unwrap_or_default())
     }
 
-    pub(super) fn bare(tool: &str) -> Self {
-        Self { line: format!("sordini {tool}"), input: None, exists: true }
+    pub(in crate::pages) fn bare(tool: &str) -> Self {
+        Self { line: format!("sordini {tool}"), source: None, difference: None, exists: true }
     }
 
     /// Appends words that need no quotes.
-    pub(super) fn words(mut self, words: &'static str) -> Self {
+    pub(in crate::pages) fn words(mut self, words: &'static str) -> Self {
         self.line = format!("{} {words}", self.line);
         self
     }
 
-    pub(super) fn option(mut self, name: &str, value: impl Display) -> Self {
+    pub(in crate::pages) fn option(mut self, name: &str, value: impl Display) -> Self {
         let value = value.to_string();
         // A value that begins with a hyphen would be read as an option if it were a word of its own.
         let separator = if value.starts_with('-') { '=' } else { ' ' };
@@ -66,8 +69,17 @@ impl ToolCommand {
     }
 
     /// Sets the line that the command reads from its standard input.
-    pub(super) fn input(mut self, text: impl Display) -> Self {
-        self.input = Some(text.to_string());
+    pub(super) fn input(self, text: impl Display) -> Self {
+        self.piped_from(format!(r"printf '%s\n' {}", ShellWord(&text.to_string())))
+    }
+
+    pub(super) fn piped_from(mut self, source: impl Display) -> Self {
+        self.source = Some(source.to_string());
+        self
+    }
+
+    pub(super) fn differing(mut self, difference: &'static str) -> Self {
+        self.difference = Some(difference);
         self
     }
 
@@ -80,20 +92,23 @@ impl ToolCommand {
         let body = html! {
             @if self.exists {
                 (ui::command(self))
+                @if let Some(difference) = self.difference { p.muted { (difference) } }
                 p.muted { "With TLS or SASL, add " code { "--command-config" } " and your client's properties file." }
                 @if self.line.contains(PASSWORD) { p.muted { "Set the shell's variable " code { "PASSWORD" } " first." } }
             } @else {
                 p.muted { "The options of " code { "sordini" } " cannot express this change." }
             }
         };
-        ui::card("The equal command", body)
+        let title =
+            if self.difference.is_some() { "The nearest command" } else { "The equal command" };
+        ui::card(title, body)
     }
 }
 
 impl Display for ToolCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(input) = &self.input {
-            writeln!(f, r"printf '%s\n' {} |", ShellWord(input))?;
+        if let Some(source) = &self.source {
+            writeln!(f, "{source} |")?;
         }
         f.write_str(&self.line)
     }

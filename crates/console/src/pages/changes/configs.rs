@@ -2,7 +2,7 @@
 
 use client::{Client, describe_configs_request, refused};
 use cluster::ResourceKind;
-use config::{Config, Key};
+use config::{Config, Key, Source};
 use kafka_protocol::{
     messages::{
         IncrementalAlterConfigsRequest,
@@ -12,12 +12,13 @@ use kafka_protocol::{
     protocol::{Request, StrBytes},
 };
 use maud::{Html, html};
+use security::names;
 
 use super::{
     ChangeKind,
     command::ToolCommand,
     form::Field,
-    plan::{BackLink, ChangePlan},
+    plan::{BackLink, ChangePlan, effective},
 };
 use crate::{
     context::{PageCx, Params},
@@ -71,6 +72,9 @@ async fn set(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     if form.get("type") == "topics" {
         check_setting(&cx, form.get("name"), key)?;
     }
+    if form.get("type") == "groups" && is_set {
+        effective(names::check_exact("group", form.get("name")))?;
+    }
     let value = is_set.then(|| form.get("value").trim().to_owned());
     let is_secret = is_secret(&form);
     let needs_prompt = is_secret && is_set;
@@ -78,7 +82,9 @@ async fn set(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
         resource.alter(cx.client(), vec![(key, value.clone())], true).await?;
     }
     let old = resource.describe(cx.client(), key).await?;
-    let old_value = old.as_ref().and_then(|it| it.value.as_deref());
+    let is_retention = key.trim_prefix("log.") == "retention.ms";
+    let unlisted = is_retention.then(|| static_retention_ms(&cx.config())).flatten();
+    let old_value = old.as_ref().and_then(|it| it.value.as_deref()).or(unlisted.as_deref());
     let has_own = old.as_ref().is_some_and(|it| it.config_source == resource.own_source);
     let mut synonyms = old.iter().flat_map(|it| &it.synonyms);
     let fallback = synonyms.find(|it| it.source != resource.own_source || *it.name != *key);
@@ -92,7 +98,8 @@ async fn set(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
             }
         }
     };
-    let new_value = value.as_deref().or(fallback.and_then(|it| it.value.as_deref()));
+    let inherited = fallback.and_then(|it| it.value.as_deref()).or(unlisted.as_deref());
+    let new_value = value.as_deref().or(inherited);
     let mut facts: Vec<(&str, Html)> = vec![
         (
             "Now",
@@ -176,11 +183,24 @@ fn command(cx: &PageCx, form: &Params, has_password: bool) -> ToolCommand {
     }
 }
 
+/// Returns the retention of this node's file, or else the default. DescribeConfigs lists none that is given in minutes or hours.
+fn static_retention_ms(config: &Config) -> Option<String> {
+    let entries = config.describe_broker();
+    let in_ms = |(unit, factor): (&str, i64)| {
+        let name = format!("log.retention.{unit}");
+        let mut values = entries.iter().find(|it| it.name == name)?.synonyms.iter();
+        let found =
+            values.find(|it| matches!(it.source, Source::StaticBroker | Source::Default))?;
+        let count: i64 = found.value.as_deref()?.trim().parse().ok()?;
+        Some(count.saturating_mul(factor).max(-1).to_string())
+    };
+    [("ms", 1), ("minutes", 60_000), ("hours", 3_600_000)].into_iter().find_map(in_ms)
+}
+
 /// Whether the change shortens the retention, adds a cleanup policy, or ends tiering. `None` is a default whose value is unknown.
 fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let limit = |value: Option<&str>| value?.parse::<u64>().ok();
     match key.trim_prefix("log.") {
-        "retention.ms" if new.is_none() => true,
         "retention.ms" | "retention.bytes" => {
             limit(new).is_some_and(|new| limit(old).is_none_or(|old| new < old))
         }

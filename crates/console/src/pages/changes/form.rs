@@ -114,7 +114,7 @@ pub(super) fn render(path: &str, fields: &[Field], values: &Params) -> Html {
     let fixed = filled().filter(|(field, value)| field.is_fixed(value));
     let fixed: Vec<_> = fixed.map(|(field, value)| (field.name, value)).collect();
     html! {
-        form.stack method="post" action=(ui::url(path, &fixed)) {
+        form.stack method="post" action=(ui::url(path, &fixed)) data-size-max=(crate::guard::form_size_max()) {
             @for (field, value) in filled() {
                 label {
                     (field.label)
@@ -124,7 +124,8 @@ pub(super) fn render(path: &str, fields: &[Field], values: &Params) -> Html {
                             input name=(field.name) value=(value) required[field.is_required] autocomplete="off" spellcheck="false";
                         }
                         InputKind::Lines(rows) => {
-                            textarea.mono name=(field.name) rows=(rows) required[field.is_required] spellcheck="false" { (value) }
+                            // A browser drops the first line feed of a text area.
+                            textarea.mono name=(field.name) rows=(rows) required[field.is_required] spellcheck="false" { "\n" (value) }
                         }
                         InputKind::Choice(choices) => {
                             select name=(field.name) { @for choice in choices { option selected[*choice == value] { (choice) } } }

@@ -21,7 +21,7 @@ pub(super) const BASIS: &str = "basis";
 const ROWS_MAX: usize = 200;
 
 /// A sentence that says what was done. A failure with a 5xx status leaves open whether the change was made.
-pub(super) type ChangeResult = PageResult<String>;
+pub(super) type ChangeResult = PageResult<Sentence>;
 
 pub(super) struct ChangePlan {
     /// The findings on the change. The first is its effect, and the others are its risks.
@@ -41,6 +41,13 @@ pub(super) struct ChangePlan {
     pub(super) run: Box<dyn FnOnce(Secret) -> BoxFuture<'static, ChangeResult> + Send>,
 }
 
+/// A change that has run, with all that its result shows.
+pub(super) struct ChangeOutcome {
+    pub(super) result: ChangeResult,
+    pub(super) back: BackLink,
+    pub(super) command: ToolCommand,
+}
+
 /// The link to the page on which the result of a change can be seen.
 pub(super) struct BackLink {
     pub(super) label: &'static str,
@@ -48,13 +55,16 @@ pub(super) struct BackLink {
 }
 
 impl ChangePlan {
-    /// `run` gets a client that acts as the user, and the password if the plan prompts for one.
-    pub(super) fn new<F: Future<Output = ChangeResult> + Send + 'static>(
+    /// `run` gets a client that acts as the user, and the password if the plan prompts for one. It returns a text or a sentence.
+    pub(super) fn new<T: 'static, F: Future<Output = PageResult<T>> + Send + 'static>(
         cx: &PageCx,
         command: ToolCommand,
         back: BackLink,
         run: impl FnOnce(Client, Secret) -> F + Send + 'static,
-    ) -> Self {
+    ) -> Self
+    where
+        for<'a> Sentence: From<&'a T>,
+    {
         let cx = cx.clone();
         Self {
             findings: Vec::new(),
@@ -65,7 +75,10 @@ impl ChangePlan {
             secret_label: None,
             is_possible: true,
             back,
-            run: Box::new(move |secret| Box::pin(run(cx.slow_client(), secret))),
+            run: Box::new(move |secret| {
+                let running = run(cx.slow_client(), secret);
+                Box::pin(async move { running.await.map(|done| Sentence::from(&done)) })
+            }),
         }
     }
 
@@ -104,6 +117,11 @@ impl BackLink {
         let url = ui::url(path, params);
         Self { label, url }
     }
+}
+
+/// Turns the verdict of one of [`security::names`]' checks into that of a form.
+pub(super) fn effective(checked: Result<(), String>) -> PageResult<()> {
+    checked.map_err(|why| ui::invalid(format!("This change would have no effect: {why}")))
 }
 
 /// Formats a count with its noun, as in `1 record` or `1,234 records`.

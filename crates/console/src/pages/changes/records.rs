@@ -11,20 +11,22 @@ use contents::{
     decoding::PREVIEW_SIZE_MAX,
     hit::{DataFormat, HitDetail, ShownData},
 };
-use maud::html;
+use maud::{Html, html};
+use regex::regex;
 use registry::{
     framing::{FramedPayload, RecordPart},
-    json::Json,
+    json::{Json, Quoted},
     schema,
 };
 use security::escape::is_special;
+use serde_json::{Map, Value};
 use tokio::time::timeout;
 
 use super::{
     ChangeKind,
     command::ToolCommand,
     form::{self, Field},
-    plan::{BackLink, ChangePlan, counted},
+    plan::{BackLink, ChangePlan},
     topics::TOPIC,
 };
 use crate::{
@@ -43,10 +45,11 @@ use crate::{
         QueryError,
         records::{EncodeQuery, SampleQuery},
     },
-    ui::{self, PageResult, Section, fmt, invalid, link},
+    ui::{self, PageResult, Section, Sentence, fmt, invalid, link},
 };
 
 const FORMATS: &[&str] = &["text", "schema", "int32", "int64", "base64", "null"];
+const HEADERS_MAX: usize = 10_000;
 const SCHEMA_HINT: &str = "For the format schema: an id, and for Protobuf a message's name after it. Empty means the topic's latest.";
 
 pub(super) const WRITE: ChangeKind = ChangeKind {
@@ -66,7 +69,7 @@ pub(super) const WRITE: ChangeKind = ChangeKind {
         Field::optional(
             "headers",
             "Headers",
-            "One on each line: name=text, name:=Base64, or only the name for null.",
+            "One on each line: name=text or name: text, name:=Base64, or only the name for null.",
         )
         .lines(),
         Field::optional(
@@ -154,7 +157,10 @@ pub(super) async fn edit(cx: PageCx) -> PageResult<Response> {
 
 async fn write(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let topic = form.get("topic");
-    let headers = form::lines(form.get("headers")).map(header);
+    let headers = form.get("headers").lines().filter(|it| !it.trim().is_empty()).map(header);
+    if HEADERS_MAX < headers.clone().count() {
+        return Err(invalid(format!("The console writes at most {HEADERS_MAX} headers.")));
+    }
     let mut record =
         OutgoingRecord { headers: headers.collect::<Result<_, _>>()?, ..OutgoingRecord::default() };
     record.key = bytes(&cx, &form, RecordPart::Key, &mut record.headers).await?;
@@ -162,47 +168,71 @@ async fn write(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let target =
         TargetPartition::new(&cx, topic, form.number("partition")?, record.key.as_deref(), 0)?;
 
-    let size = |part: &Option<Vec<u8>>| {
-        part.as_ref().map_or("null".to_owned(), |it| fmt::bytes(it.len() as u64))
-    };
-    let effect = sentence! {
-        "This appends one record to " (link::partition(topic, target.partition)) ", with the current time. It cannot be taken back."
-    };
-    let shown = |part: &str, bytes| {
+    let shown = |part: &str, bytes: &Option<Vec<u8>>| {
+        let text = form.get(part);
+        let start = &text[..text.floor_char_boundary(PREVIEW_SIZE_MAX)];
         html! {
-            span.muted { (size(bytes)) @if bytes.is_some() { ", " (form.get(&format!("{part}_format"))) } }
-            @if bytes.is_some() { (ui::code(form.get(part))) }
+            @if let Some(bytes) = bytes {
+                span.muted {
+                    (fmt::bytes(bytes.len() as u64)) ", " (form.get(&format!("{part}_format")))
+                    @if start.len() < text.len() { ", cut here" }
+                }
+                (ui::code(start))
+            } @else { span.muted { "null" } }
         }
     };
     let facts = ui::facts(&[
         ("Key", shown("key", &record.key)),
         ("Value", shown("value", &record.value)),
-        ("Headers", html! { (counted(record.headers.len(), "header")) }),
+        ("Headers", shown_headers(&record.headers)),
     ]);
-    let is_tombstone = record.key.is_some() && record.value.is_none();
     let lacks_schema = !["schema", "base64", "null"].contains(&form.get("value_format"))
         && latest(&cx, topic, RecordPart::Value).await.is_ok_and(|it| it.is_some());
+    let without_schema = sentence! { "The topic has a schema for its values, and this value has none. Consumers may fail on it. Choose the format schema." };
+    let command = command(&cx, &form, &record, target.partition);
+    let plan = append(&cx, target, record, command, &Sentence::default());
+    Ok(plan.warning_if(lacks_schema, without_schema).details("Record", facts))
+}
+
+/// Plans the write of one record. `what` continues the sentence of the effect.
+pub(super) fn append(
+    cx: &PageCx,
+    target: TargetPartition,
+    record: OutgoingRecord,
+    command: ToolCommand,
+    what: &Sentence,
+) -> ChangePlan {
+    let partition = link::partition(&target.topic, target.partition);
+    let effect = sentence! { "This appends one record to " (partition) ", with the current time. It cannot be taken back." (*what) };
+    let is_tombstone = record.key.is_some() && record.value.is_none();
     // The basis covers the encoded record, because the latest schema may change before the confirmation.
     let mut basis = DefaultHasher::new();
-    (target.partition, &record.key, &record.value, &record.headers).hash(&mut basis);
+    (target.partition, &record).hash(&mut basis);
 
-    let command = command(&cx, &form, &record);
     let as_user = cx.clone();
-    let back = BackLink::to("the records", "/topic/records", &[("name", topic)]);
-    let plan = ChangePlan::new(&cx, command, back, move |_, _| async move {
+    let back = BackLink::to("the records", "/topic/records", &[("name", &target.topic)]);
+    let plan = ChangePlan::new(cx, command, back, move |_, _| async move {
         let offset = target.produce(&as_user, &record).await?;
-        Ok(format!("Wrote the record at offset {offset} of {}-{}.", target.topic, target.partition))
+        let offset = link::record(&target.topic, target.partition, offset);
+        Ok(sentence! { "Wrote the record at offset " (offset) " of " (partition) "." })
     });
-    let without_schema = sentence! { "The topic has a schema for its values, and this value has none. Consumers may fail on it. Choose the format schema." };
-    Ok(plan
-        .effect(effect)
-        .warning_if(lacks_schema, without_schema)
-        .warning_if(
-            is_tombstone,
-            sentence! { "The value is null. In a compacted topic, the record deletes its key." },
-        )
-        .details("Record", facts)
-        .basis(basis.finish()))
+    let deletes =
+        sentence! { "The value is null. In a compacted topic, the record deletes its key." };
+    plan.effect(effect).warning_if(is_tombstone, deletes).basis(basis.finish())
+}
+
+/// Renders each header as it will be written. The quotes show where a text begins and ends.
+fn shown_headers(headers: &[Header]) -> Html {
+    let shown = |bytes: &[u8]| match str::from_utf8(bytes) {
+        Ok(text) => html! { code.exact { (Quoted(text).to_string()) } },
+        Err(_) => html! { code { (BASE64.encode(bytes)) } span.muted { " in Base64" } },
+    };
+    html! {
+        @if headers.is_empty() { span.muted { "none" } }
+        @for (name, value) in headers {
+            div { (shown(name)) " = " @if let Some(value) = value { (shown(value)) } @else { span.muted { "null" } } }
+        }
+    }
 }
 
 type Header = (Vec<u8>, Option<Vec<u8>>);
@@ -265,28 +295,32 @@ async fn latest(cx: &PageCx, topic: &str, part: RecordPart) -> PageResult<Option
     }
 }
 
+/// Parses a line of the headers. The name ends at the first `=`, `:=` or `: `, or else at the first colon.
 fn header(line: &str) -> PageResult<Header> {
-    let Some((name, text)) = line.split_once('=') else {
-        return Ok((line.into(), None));
+    let separator = regex!(":=|=|: ").find(line).or_else(|| regex!(":").find(line));
+    let Some(separator) = separator else {
+        return Ok((line.trim().into(), None));
     };
-    let Some(name) = name.strip_suffix(':') else {
-        return Ok((name.into(), Some(text.into())));
+    let (name, text) = (line[..separator.start()].trim(), &line[separator.end()..]);
+    let value = match separator.as_str() {
+        ":=" => BASE64
+            .decode(text.trim())
+            .map_err(|_| invalid(format!("The header {name} is not in Base64.")))?,
+        _ => text.into(),
     };
-    let value =
-        BASE64.decode(text).map_err(|_| invalid(format!("The header {name} is not in Base64.")))?;
     Ok((name.into(), Some(value)))
 }
 
 /// Returns the line that [`header`] parses into this header, or `None` if no line can hold the header's name.
-fn header_line((name, value): &Header) -> Option<String> {
-    let in_line = |bytes| plain_text(bytes).filter(|it| it.trim() == *it && !it.contains('\n'));
-    let name =
-        in_line(name).filter(|it| !it.is_empty() && !it.contains('=') && !it.ends_with(':'))?;
-    Some(match value.as_deref().map(|it| in_line(it).ok_or(it)) {
-        None => format!("{name}\n"),
-        Some(Ok(text)) => format!("{name}={text}\n"),
-        Some(Err(bytes)) => format!("{name}:={}\n", BASE64.encode(bytes)),
-    })
+fn header_line(wanted: &Header) -> Option<String> {
+    let in_line = |bytes| plain_text(bytes).filter(|it| !it.contains('\n'));
+    let name = in_line(&wanted.0)?;
+    let line = match wanted.1.as_deref().map(|it| in_line(it).ok_or(it)) {
+        None => name.to_owned(),
+        Some(Ok(text)) => format!("{name}={text}"),
+        Some(Err(bytes)) => format!("{name}:={}", BASE64.encode(bytes)),
+    };
+    (!line.is_empty() && header(&line).ok()? == *wanted).then(|| line + "\n")
 }
 
 /// Returns the field `*_schema` for a key or a value that its schema has decoded whole.
@@ -323,29 +357,64 @@ fn editable(bytes: &[u8], shown: &ShownData, has_schema: bool) -> (&'static str,
     }
 }
 
-/// Returns the bytes as text, or `None` if they would change: a page shows special characters, and a browser drops a first line feed.
+/// Returns the bytes as text, or `None` if they have characters that a text area would hide or change.
 fn plain_text(bytes: &[u8]) -> Option<&str> {
     let is_altered =
         |c: char| (is_special(c) || "\u{200e}\u{200f}\u{61c}".contains(c)) && !"\n\t".contains(c);
-    str::from_utf8(bytes).ok().filter(|it| !it.contains(is_altered) && !it.starts_with('\n'))
+    str::from_utf8(bytes).ok().filter(|it| !it.contains(is_altered))
 }
 
-/// Returns the equivalent command. `sordini produce` takes a line of text, with a tab after the key.
-fn command(cx: &PageCx, form: &Params, record: &OutgoingRecord) -> ToolCommand {
-    let key = form.get("key");
-    let value = form.get("value");
-    let is_text = |part: &str| {
-        form.get(&format!("{part}_format")) == "text" && !form.get(part).contains(['\n', '\t'])
-    };
+/// Returns the equivalent command. A plain line holds only a value of text, and any other record needs a line of JSON.
+fn command(cx: &PageCx, form: &Params, record: &OutgoingRecord, partition: i32) -> ToolCommand {
     let command = ToolCommand::new(cx, "produce").option("topic", form.get("topic"));
-    let command = command.only_if(
-        is_text("key")
-            && is_text("value")
-            && record.headers.is_empty()
-            && form.get("partition").is_empty(),
-    );
-    match key {
-        "" => command.input(value),
-        _ => command.words("--reader-property parse.key=true").input(format!("{key}\t{value}")),
+    let is_plain = form.get("value_format") == "text"
+        && !form.get("value").contains(['\n', '\r'])
+        && record.key.is_none()
+        && record.headers.is_empty()
+        && form.get("partition").is_empty();
+    if is_plain {
+        return command.input(form.get("value"));
+    }
+    let object = |members: [(&str, Option<&[u8]>); 2]| {
+        let mut object = Map::new();
+        for (name, bytes) in members {
+            let text = bytes
+                .map(|it| str::from_utf8(it).map_or_else(|_| BASE64.encode(it), str::to_owned));
+            object.insert(name.to_owned(), text.into());
+            if bytes.is_some_and(|it| str::from_utf8(it).is_err()) {
+                object.insert(format!("{name}_format"), "Base64".into());
+            }
+        }
+        Value::Object(object)
+    };
+    let mut line = object([("key", record.key.as_deref()), ("value", record.value.as_deref())]);
+    let headers = record.headers.iter();
+    line["headers"] =
+        headers.map(|it| object([("name", Some(&it.0[..])), ("value", it.1.as_deref())])).collect();
+    line["partition"] = partition.into();
+    command.words("--json --keep-partition").input(line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_is_written_as_in_http_or_as_a_setting() {
+        for (line, name, value) in [
+            ("Content-Type: application/json", "Content-Type", Some("application/json")),
+            ("link: a=b", "link", Some("a=b")),
+            ("urn:a=b: c ", "urn:a", Some("b: c ")),
+            ("at:12:30", "at", Some("12:30")),
+            (" id:=YQ== ", "id", Some("a")),
+            ("empty=", "empty", Some("")),
+            (" none ", "none", None),
+        ] {
+            let expected: Header = (name.into(), value.map(Vec::from));
+            assert_eq!(header(line).ok().as_ref(), Some(&expected), "{line}");
+            let written = header_line(&expected).unwrap();
+            assert_eq!(header(written.trim_end_matches('\n')).ok(), Some(expected), "{written}");
+        }
+        assert_eq!(header_line(&(b"a=b".to_vec(), None)), None);
     }
 }

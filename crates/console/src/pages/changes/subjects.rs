@@ -2,13 +2,15 @@
 
 use axum::http::Method;
 use maud::html;
+use registry::incompatibility::IncompatibilityReason;
+use security::names;
 use serde_json::{Value, json};
 
 use super::{
     ChangeKind,
     command::ToolCommand,
     form::{self, Field},
-    plan::{BackLink, ChangePlan, counted},
+    plan::{BackLink, ChangePlan, counted, effective},
 };
 use crate::{
     context::{PageCx, Params},
@@ -78,6 +80,7 @@ pub(super) const SET_COMPATIBILITY: ChangeKind = ChangeKind {
 
 async fn register(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
+    effective(names::check_exact("subject", name))?;
     let format = form.get("format");
     let text = form.get("schema");
     let references: Vec<&str> = form::lines(form.get("references")).collect();
@@ -107,12 +110,13 @@ async fn register(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     });
     let is_compatible = verdict["is_compatible"] == true;
     plan.is_possible = is_compatible && known.is_none();
-    let reasons = verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let messages = verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let reasons: Vec<_> = messages.filter_map(IncompatibilityReason::parse).collect();
     plan = plan.findings([match (&known, &latest) {
         (Some(known), _) => finding(Level::Good, sentence! { "This schema is version " (known["version"].to_string()) " of " (link::subject(name)) " already." }),
         _ if !is_compatible => finding(Level::Critical, sentence! {
             "The schema is not compatible with " (link::subject(name)) " at the level " (level) ", so the registry would refuse it."
-            [for reason in reasons => (ui::page_only(html! { br; })) [Code: (reason)]]
+            [for reason in &reasons => (ui::page_only(html! { br; })) (reason.sentence)]
         }),
         (None, Some(_)) => finding(Level::Good, sentence! {
             "The schema is compatible with " (link::subject(name)) " at the level " (level) ", and becomes its latest version."
@@ -120,9 +124,13 @@ async fn register(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
         (None, None) => finding(Level::Good, sentence! { "The schema is valid, and becomes the first version of the new subject " [Strong: (name)] "." }),
     }]);
     let new = subjects::pretty(format, text);
+    let faulty: Vec<&str> = reasons.iter().filter_map(|it| it.field.as_deref()).collect();
     Ok(match latest {
         Some(latest) => plan
-            .details("Changes from the latest version", diff::render(&latest.pretty(), &new))
+            .details(
+                "Changes from the latest version",
+                diff::render(&latest.pretty(), &new, &faulty),
+            )
             .basis(latest.version),
         None => plan.details("Schema", ui::code(&new)),
     })
@@ -172,6 +180,7 @@ async fn delete(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
 
 async fn set_compatibility(cx: PageCx, form: Params) -> PageResult<ChangePlan> {
     let name = form.get("subject");
+    effective(names::check_exact("subject", name))?;
     let new = form.get("level");
     let command = command(&cx, name)?.option("set-compatibility", new);
     let old = subjects::compatibility(&cx, name).await?;

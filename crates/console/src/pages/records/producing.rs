@@ -24,7 +24,7 @@ const PRODUCE: i16 = 12;
 const ACKS_ALL: i16 = -1;
 
 /// A record that the console is about to write. `None` stands for null.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Hash)]
 pub(in crate::pages) struct OutgoingRecord {
     pub(in crate::pages) key: Option<Vec<u8>>,
     pub(in crate::pages) value: Option<Vec<u8>>,

@@ -37,7 +37,7 @@ pub(super) async fn page(cx: PageCx) -> PageResult<Page> {
     let actions = html! {
         a.button href=(ui::url(PATH, &onward)) { "Records from here" }
         @if !cx.is_read_only() && !is_internal(&cx.config(), topic) {
-            a.button href=(view::url("/record/send", topic, &hit, &[])) { "Send again" }
+            a.button href=(view::url("/change/send-again", topic, &hit, &[("to", topic)])) { "Send again" }
             a.button href=(view::url("/change/edit-record", topic, &hit, &[])) { "Edit and send" }
         }
     };
@@ -78,7 +78,7 @@ pub(in crate::pages) async fn read(
 }
 
 /// Parses the parameters `partition` and `offset`.
-pub(super) fn place(params: &Params) -> PageResult<(i32, i64)> {
+fn place(params: &Params) -> PageResult<(i32, i64)> {
     let place = params.number("partition")?.zip(params.number("offset")?);
     place.ok_or_else(|| invalid("A record needs a partition and an offset."))
 }
@@ -100,7 +100,7 @@ pub(super) fn attachment(name: &str, body: Body) -> Response {
 }
 
 /// Returns a warning if the record's transaction is aborted or still open.
-pub(super) fn outcome(hit: &SearchHit) -> Option<Finding> {
+pub(in crate::pages) fn outcome(hit: &SearchHit) -> Option<Finding> {
     let sentence = match hit.transaction? {
         HitOutcome::Committed => return None,
         HitOutcome::Aborted => {
