@@ -273,6 +273,7 @@ fn the_console_shows_who_has_changed_a_setting_or_a_schema() {
 fn a_lowered_retention_is_found_with_both_values_after_crashes() {
     let mut nodes = lone_node();
     let address = nodes.addresses(1)[0];
+    nodes.create("unrelated", 1);
     let mut client = Client::connect_from([127, 0, 0, 9].into(), address);
     for topic in ["payments", "payments-archive"] {
         client.create_topic_with(topic, 1, &[("retention.ms", "9000000")]);
@@ -365,7 +366,7 @@ fn the_balancer_and_the_controller_name_themselves() {
 
 /// The entries that `sordini cluster audit` finds, each as `values after previous`.
 fn search(address: SocketAddr, words: &str) -> Vec<String> {
-    let line = format!("cluster audit --json -b {address} {words}");
+    let line = format!("cluster audit --wait --json -b {address} {words}");
     let (out, err, _) = run(&Vec::from_iter(line.split(' ')), "");
     let entries: Vec<Value> = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{out}{err}"));
     entries

@@ -13,10 +13,10 @@ use crate::{
     common::{
         CONTROLLER, TestBroker,
         http::CONSOLE,
-        nodes::{Nodes, store},
+        nodes::{Nodes, brokers, store},
         ports::free_address,
         roomy::roomy_dir,
-        wait::until_ok,
+        wait::{until_equal, until_ok},
     },
     console::until_shown,
     tools::run,
@@ -51,7 +51,8 @@ fn the_command_says_what_the_overview_says() {
 fn the_findings_on_killed_nodes_say_what_clients_notice_and_what_to_do() {
     let mut nodes = Nodes::new();
     nodes.start_all();
-    nodes.create("orders", 1);
+    until_equal(|| brokers(&mut nodes.client(1)), vec![1, 2, 3]);
+    nodes.client(1).create_topic_replicated("orders", &[1, 2, 3], &[]);
     let address = nodes.addresses(1)[0];
     let until_found = |cause: &str, effect: &str, action: &str| {
         until_ok(|| {
@@ -68,7 +69,7 @@ fn the_findings_on_killed_nodes_say_what_clients_notice_and_what_to_do() {
     };
     nodes.kill(3);
     until_found("Node 3 is away", "", "`sordini cluster decommission --id 3`");
-    until_found("under-replicated: ", "Reads and writes go on", "--under-replicated-partitions`");
+    until_found("under-replicated: ", "stops no read or write", "--under-replicated-partitions`");
     nodes.kill(2);
     until_found("controller", "Reads and writes fail", "Start the controllers that are down");
     let (out, _, _) = run(&["cluster", "health", "-b", &address.to_string()], "");

@@ -213,6 +213,8 @@ fn the_lag_of_a_group_includes_the_partitions_that_it_has_never_committed_in() {
     let (broker, mut client) = start();
     grow_orders(&mut client, 2);
     client.produce("orders", 1, batch(&["x"; 5000]));
+    // The records are old, and a warning of retention would be a second finding.
+    client.configure(2, "orders", &[("retention.ms", "-1")]);
     commit_first(&mut client, "billing", 1);
     let sentence = "is 5,003 records behind, 5,000 of them in partitions without a commit";
     check_everywhere(&console_of(&broker, "root"), "billing", "no members", sentence);
@@ -223,6 +225,8 @@ fn the_lag_of_a_group_includes_the_partitions_that_it_has_never_committed_in() {
 #[test]
 fn the_json_of_the_health_check_has_all_findings_and_the_overview_the_first() {
     let (broker, mut client) = start();
+    // The records are old, and a warning of retention would be a second finding.
+    client.configure(2, "orders", &[("retention.ms", "-1")]);
     (0..25).for_each(|number| commit_first(&mut client, &format!("stopped-{number}"), 1));
     until_ok(|| {
         let report = health(broker.address, "").1.to_string();

@@ -49,8 +49,9 @@ pub(super) async fn run(options: AuditOptions, console: &mut ToolConsole) -> Too
     let rows = result.entries.iter().rev().map(|(node, entry)| row(*node, entry));
     console.table(&columns, &Vec::from_iter(rows))?;
     let missing = result.missing.iter();
-    let missing =
-        missing.map(|(node, why)| format!("The changes of node {node} are missing. {why}"));
+    let missing = missing.map(|(node, why)| {
+        format!("The changes of node {node} are missing. {}.", why.trim_end_matches('.'))
+    });
     match Vec::from_iter(missing).join(" ") {
         missing if missing.is_empty() => Ok(()),
         missing => refuse(missing),

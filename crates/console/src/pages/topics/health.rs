@@ -95,8 +95,10 @@ impl PartitionHealth {
     /// Says what clients notice if this is the worst state of any partition.
     pub(crate) fn effect(self) -> &'static str {
         match self {
-            Self::Healthy => "Clients use the other brokers, and notice nothing.",
-            Self::UnderReplicated => "Reads and writes go on, but the next failure may stop them.",
+            Self::Healthy => "This alone does not affect clients, which use the other brokers.",
+            Self::UnderReplicated => {
+                "This alone stops no read or write, but a further failure can."
+            }
             Self::UnderMinIsr => {
                 "Writes with acks=all, the default of producers, fail in these partitions. Consumers get only the records that were committed before."
             }
