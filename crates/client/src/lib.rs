@@ -11,15 +11,16 @@
 //! | `retry` | repeats a request or an operation after a transient error |
 //! | `fetch` | builds every Fetch, and reads its response |
 //! | `own_call` | sends the calls that only sordini serves |
-//! | `fan_out` | calls many brokers at the same time |
 //!
 //! Records take another path. The [`producer`] and the [`consumer`] have requests in flight to all leaders at once.
 //! The schema [`registry`] is called by HTTP.
 //!
 //! The client uses the codec that is in the binary anyway. librdkafka would add megabytes of C.
 
+pub mod audit;
 pub mod balancing;
 pub mod consumer;
+pub mod credentials;
 pub mod health;
 pub mod kubernetes;
 pub mod mirrors;
@@ -33,7 +34,6 @@ mod configs;
 mod controllers;
 mod dialer;
 mod error;
-mod fan_out;
 mod fetch;
 mod groups;
 mod leaders;

@@ -27,7 +27,7 @@ pub(crate) use self::{
         Finding, Level, action, badge, card, code, command, empty, facts, findings, grid, meter,
         stats,
     },
-    sentence::{Sentence, TextStyle, page_only},
+    sentence::{Sentence, TextStyle, advice, page_only},
     table::{
         SortOrder::{Ascending, Descending},
         Table,

@@ -26,7 +26,7 @@ pub(crate) struct Table<'a, T> {
     params: &'a Params,
     id: &'a str,
     rows: Vec<T>,
-    searched: Vec<SearchedText<'a, T>>,
+    searched: Vec<SearchRule<'a, T>>,
     columns: Vec<Column<'a, T>>,
     default_sort: Option<(&'a str, SortOrder)>,
     empty: Option<Html>,
@@ -39,7 +39,8 @@ struct Column<'a, T> {
     sort: Option<SortRows<'a, T>>,
 }
 
-type SearchedText<'a, T> = Box<dyn Fn(&T) -> &str + 'a>;
+/// Tells whether a row matches a search, which is in lower case and may be empty.
+type SearchRule<'a, T> = Box<dyn Fn(&T, &str) -> bool + 'a>;
 /// Returns the positions of the rows in sorted order.
 type SortRows<'a, T> = Box<dyn Fn(&[&T], SortOrder) -> Vec<usize> + 'a>;
 
@@ -63,8 +64,15 @@ impl<'a, T> Table<'a, T> {
     }
 
     /// Adds a text of each row to those that the search field looks in, ignoring case.
-    pub(crate) fn search(mut self, text: impl Fn(&T) -> &str + 'a) -> Self {
-        self.searched.push(Box::new(text));
+    pub(crate) fn search(self, text: impl Fn(&T) -> &str + 'a) -> Self {
+        self.search_by(move |row, wanted| {
+            wanted.is_empty() || text(row).to_lowercase().contains(wanted)
+        })
+    }
+
+    /// Adds a [`SearchRule`]. A row is shown if any rule accepts it.
+    pub(crate) fn search_by(mut self, rule: impl Fn(&T, &str) -> bool + 'a) -> Self {
+        self.searched.push(Box::new(rule));
         self
     }
 
@@ -168,11 +176,8 @@ impl<'a, T> Table<'a, T> {
     fn chosen_rows(&self) -> Vec<&T> {
         let wanted = self.param("q").trim().to_lowercase();
         let mut rows: Vec<&T> = self.rows.iter().collect();
-        if !wanted.is_empty() && !self.searched.is_empty() {
-            rows.retain(|row| {
-                let mut texts = self.searched.iter().map(|text| text(row));
-                texts.any(|text| text.to_lowercase().contains(&wanted))
-            });
+        if !self.searched.is_empty() {
+            rows.retain(|row| self.searched.iter().any(|matches| matches(row, &wanted)));
         }
         if let Some((label, order)) = self.sorting()
             && let Some(sort) = self.sort_of(label)
