@@ -54,7 +54,7 @@ fn the_findings_on_killed_nodes_say_what_clients_notice_and_what_to_do() {
     until_equal(|| brokers(&mut nodes.client(1)), vec![1, 2, 3]);
     nodes.client(1).create_topic_replicated("orders", &[1, 2, 3], &[]);
     let address = nodes.addresses(1)[0];
-    let until_found = |cause: &str, effect: &str, action: &str| {
+    let until_found = |address: SocketAddr, cause: &str, effect: &str, action: &str| {
         until_ok(|| {
             let (_, report) = health(address, "--ignore-clients");
             let has = |it: &Value, key: &str, part: &str| {
@@ -68,10 +68,23 @@ fn the_findings_on_killed_nodes_say_what_clients_notice_and_what_to_do() {
         });
     };
     nodes.kill(3);
-    until_found("Node 3 is away", "", "`sordini cluster decommission --id 3`");
-    until_found("under-replicated: ", "stops no read or write", "--under-replicated-partitions`");
-    nodes.kill(2);
-    until_found("controller", "Reads and writes fail", "Start the controllers that are down");
+    until_found(address, "Node 3 is away", "", "`sordini cluster decommission --id 3`");
+    until_found(
+        address,
+        "under-replicated: ",
+        "stops no read or write",
+        "--under-replicated-partitions`",
+    );
+    // An active controller would miss its majority only after the fetch timeout, which is an hour here.
+    let active = nodes.active();
+    nodes.kill(active);
+    let address = nodes.addresses(if active == 1 { 2 } else { 1 })[0];
+    until_found(
+        address,
+        "controller",
+        "Reads and writes fail",
+        "Start the controllers that are down",
+    );
     let (out, _, _) = run(&["cluster", "health", "-b", &address.to_string()], "");
     assert!(out.contains("\n  Effect: ") && out.contains("\n  What to do: "), "{out}");
 }
