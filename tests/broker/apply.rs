@@ -118,6 +118,8 @@ fn the_credentials_of_the_nodes_own_account_are_never_exported_replaced_or_prune
         "--adopt",
     );
     assert!(code == 0 && printed.contains("because the nodes use it"), "{printed}");
+    let printed = site.applied("accounts: [{name: node, password: {env: PASSWORD}}]", "");
+    assert!(printed.contains("SCRAM-SHA-512, because the nodes use it"), "{printed}");
     site.applied(&site.ok("export"), "--adopt");
     assert_eq!(site.applied("", "--prune --allow-empty"), UNCHANGED);
     assert_eq!(site.run_as("SCRAM-SHA-512", "node", "a", "topics --list").0, 0);
@@ -261,6 +263,9 @@ fn pruning_removes_only_what_its_owner_has_created_or_adopted() {
             .contains("the topic own is not in the files, and stays without --prune")
     );
     assert!(site.apply("", "--prune --consent .*").1.contains("--allow-empty"));
+    site.write("failed.yaml", "");
+    let (_, printed) = site.apply("topics: [{name: own}]", "failed.yaml --prune");
+    assert!(printed.contains("failed.yaml is empty"), "{printed}");
     assert_eq!(site.state(), applied);
     site.applied("", "--prune --allow-empty --consent .*");
     assert_eq!(site.state(), before);

@@ -77,10 +77,20 @@ pub(super) async fn run(options: ApplyOptions, console: &mut ToolConsole) -> Too
     let consent = options.consent.as_deref().map(|it| TopicFilter::new(it, false)).transpose()?;
     let wanted = files::read(&options.files).or_else(|errors| fail_with(&errors, console))?;
     // A command that has failed leaves an empty file behind its redirection, which must not prune everything.
-    if options.prune && wanted.is_empty() && !options.allow_empty {
-        return refuse(
-            "The files define nothing, so --prune would remove all that this tool owns. Add --allow-empty to do that.",
-        );
+    if options.prune && !options.allow_empty {
+        if wanted.is_empty() {
+            return refuse(
+                "The files define nothing, so --prune would remove all that this tool owns. Add --allow-empty to do that.",
+            );
+        }
+        for file in &options.files {
+            if file.metadata().is_ok_and(|it| it.is_file() && it.len() == 0) {
+                return refuse(format!(
+                    "{} is empty, so --prune would remove all that it had. Add --allow-empty to do that.",
+                    file.display()
+                ));
+            }
+        }
     }
     let connection = options.connection.guessing_if(is_dry);
     let registry = connection.named_registry(options.registry.as_deref())?;

@@ -62,6 +62,10 @@ impl ClusterPlanner<'_> {
             let mechanism = hash.mechanism();
             let secret = match wanted {
                 _ if current == Some(&PasswordMatch::AsInFile) => continue,
+                AccountSecret::Password(_) if is_of_nodes && current.is_some() => {
+                    self.plan.warnings.push(format!("the account {user} keeps what it has for {mechanism}, because the nodes use it."));
+                    continue;
+                }
                 AccountSecret::Password(password) => NewSecret::Password(password.clone()),
                 AccountSecret::Credentials(credentials) => {
                     match credentials.get(&hash) {
