@@ -134,7 +134,7 @@ impl SourceRound {
                         format!("{} has not yet been compared with the source.", name())
                     }
                     None => format!(
-                        "{} has an open transaction at offset {}.",
+                        "{} has an open transaction, or awaits the successors of compacted records, at offset {}.",
                         name(),
                         now.last_stable_offset
                     ),
@@ -401,7 +401,13 @@ mod tests {
         let lagging = judged(|it| (it.high_watermark, it.last_stable_offset) = (45, 45));
         assert_eq!(lagging, behind(5, "output-0 is 5 offsets behind the source."));
         let open = judged(|it| it.last_stable_offset = 49);
-        assert_eq!(open, behind(0, "output-0 has an open transaction at offset 49."));
+        assert_eq!(
+            open,
+            behind(
+                0,
+                "output-0 has an open transaction, or awaits the successors of compacted records, at offset 49."
+            )
+        );
         let stale = judged(|it| it.compared_epoch = Some(2));
         assert_eq!(stale, behind(1, "output-0 has not yet been compared with the source."));
     }
