@@ -23,6 +23,7 @@ NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n"
 # The search ranks a page first for these words, because many pages mention them. search.mjs checks the result.
 KEYWORDS = {
     "first-hour.md": ["quick start", "quickstart", "getting started", "tutorial"],
+    "cluster-file.md": ["gitops", "declarative", "yaml"],
     "durability.md": ["acks", "insync", "min.insync.replicas"],
     "topics.md": ["retention.ms", "retention.bytes", "cleanup.policy"],
 }

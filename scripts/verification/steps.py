@@ -145,6 +145,7 @@ VERIFY = {
     },
     "tiered": unprivileged("tiered", 2, options="-k 'not plug_in'"),
     "mixed-cluster": unprivileged("apache_kafka/test_mixed_cluster.py", 1),
+    "kafka-export": unprivileged("apache_kafka/test_export.py", 2),
     "kafka-cluster": unprivileged("apache_kafka/test_kafka_cluster.py", 4),
     "mirroring": unprivileged("mirroring", 4),
     # Without the CPU, Apache Kafka's controllers log errors, and its brokers time out while they register.

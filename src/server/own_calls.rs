@@ -8,7 +8,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use client::{
     BrokerError,
+    audit::{AuditSearchResult, SearchAudit},
     balancing::CallBalancer,
+    credentials::{
+        CredentialVerdict, ExportCredentials, ExportedCredential, ImportCredential,
+        MatchCredentials,
+    },
     health::{DescribeHealth, HealthReport},
     mirrors::*,
     own_call::{OwnCall, response, to_json},
@@ -36,7 +41,7 @@ use super::{
     health,
 };
 use crate::{
-    api::{call_balancer, scrub_topic},
+    api::{call_balancer, export_credentials, import_credential, match_credentials, scrub_topic},
     broker::Broker,
 };
 
@@ -140,6 +145,10 @@ table! {
             route: Here, size_max: KIB, permission: Ok(()), audit: None,
             handler: Ok(health::report(broker, ctx, call.scope).await),
         }
+        SearchAudit => AuditSearchResult {
+            route: Here, size_max: KIB, permission: on_cluster(ctx, Operation::DESCRIBE_CONFIGS), audit: None,
+            handler: health::search_audit(broker, ctx, &call.search).await,
+        }
         // The limit leaves room for a connection's certificates, and in the next rows for long lists of topics.
         CreateMirror => CreatedMirror {
             route: Here, size_max: 512 * KIB, permission: on_cluster(ctx, Operation::ALTER), audit: Some(audit::create_mirror(call)),
@@ -147,7 +156,7 @@ table! {
         }
         StartMirror => StartedTopics {
             route: Here, size_max: 512 * KIB, permission: on_cluster(ctx, Operation::ALTER), audit: Some(audit::start_mirror(call)),
-            handler: broker.services.mirrors.operations(ctx, timeout_ms).start(&call.mirror, &call.topics, call.exclude.as_deref()).await,
+            handler: broker.services.mirrors.operations(ctx, timeout_ms).start(&call).await,
         }
         DrainMirror => () {
             route: Here, size_max: 512 * KIB, permission: on_cluster(ctx, Operation::ALTER), audit: None,
@@ -167,11 +176,29 @@ table! {
         }
         ListMirrors => Vec<MirrorSummary> {
             route: Here, size_max: KIB, permission: on_cluster(ctx, Operation::DESCRIBE), audit: None,
-            handler: Ok(broker.services.mirrors.operations(ctx, timeout_ms).list()),
+            handler: Ok(broker.services.mirrors.operations(ctx, timeout_ms).list().await),
         }
         DescribeMirrorOrigins => BTreeMap<Uuid, Uuid> {
             route: Here, size_max: 512 * KIB, permission: Ok(()), audit: None,
             handler: Ok(broker.services.mirrors.operations(ctx, timeout_ms).origins(&call.topic_ids)),
+        }
+        DescribeMirrorStops => BTreeMap<Uuid, i64> {
+            route: Here, size_max: 512 * KIB, permission: Ok(()), audit: None,
+            handler: Ok(broker.services.mirrors.operations(ctx, timeout_ms).stop_times(&call.topic_ids)),
+        }
+        // A client with ALTER on the cluster can already set any password.
+        ExportCredentials => Vec<ExportedCredential> {
+            route: Here, size_max: 256 * KIB, permission: on_cluster(ctx, Operation::ALTER), audit: Some(audit::export_credentials(call)),
+            handler: Ok(export_credentials::handle(broker, &call)),
+        }
+        ImportCredential => () {
+            route: ActiveController, size_max: 16 * KIB, permission: on_cluster(ctx, Operation::ALTER),
+            audit: Some(audit::import_credential(call)),
+            handler: import_credential::handle(broker, call.credential).await,
+        }
+        MatchCredentials => Vec<Option<CredentialVerdict>> {
+            route: Here, size_max: 512 * KIB, permission: on_cluster(ctx, Operation::ALTER), audit: None,
+            handler: Ok(match_credentials::handle(broker, &call)),
         }
     }
     // These calls need CLUSTER_ACTION, and are not audited: the audit log has the client's call that has caused them.
@@ -181,7 +208,8 @@ table! {
         ChangeMirror => i64 { listener: Controller, handler: call.serve(broker.controller().map_err(refusal)?).await, }
         ReportMirrorProgress => Vec<PartitionProgress> { listener: Broker, handler: Ok(broker.services.mirrors.progress(&call.mirror)), }
         ReportMirrorRounds => Option<RoundStatus> { listener: Broker, handler: Ok(broker.services.mirrors.report_rounds(&call)), }
-        CommitMirroredOffsets => () { listener: Broker, handler: broker.services.mirrors.commit_offsets(call).await, }
+        CommitMirroredOffsets => Option<BlockedGroups> { listener: Broker, handler: broker.services.mirrors.commit_offsets(call).await, }
+        ListMirroredOffsets => CopiedOffsets { listener: Broker, handler: broker.services.mirrors.list_offsets(&call), }
         RaiseMirroredStarts => () { listener: Broker, handler: broker.services.mirrors.raise_starts(call).await, }
         ReadLogTails => Vec<LogTail> { listener: Broker, handler: broker.services.mirrors.read_log_tails(call).await, }
     }

@@ -8,6 +8,7 @@
 mod common;
 
 mod accounts;
+mod apply;
 mod audit;
 mod authentication;
 mod balancing;

@@ -10,6 +10,7 @@ mod files;
 mod handovers;
 mod leases;
 mod metadata;
+mod mirror_traffic;
 mod outages;
 mod own_work;
 mod quotas;
@@ -17,6 +18,7 @@ mod repairs;
 mod share_state;
 mod silence;
 mod stalls;
+mod standby;
 mod starvation;
 
 use std::{

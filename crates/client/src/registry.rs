@@ -207,6 +207,16 @@ impl RegistryClient {
         Ok(())
     }
 
+    /// Sends any request of the REST API. The subjects in `path` must be [`encoded`].
+    pub async fn send(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, Error> {
+        self.call(method, path, body).await
+    }
+
     async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Error> {
         self.call(Method::GET, path, None).await
     }
@@ -334,7 +344,8 @@ fn avro() -> String {
     "AVRO".to_owned()
 }
 
-fn encoded(subject: &str) -> impl fmt::Display {
+/// Returns a subject as one segment of a path.
+pub fn encoded(subject: &str) -> impl fmt::Display {
     utf8_percent_encode(subject, RESERVED)
 }
 
@@ -348,7 +359,8 @@ fn versions_path(subject: &str, version: Option<i32>) -> String {
     }
 }
 
-fn config_path(subject: Option<&str>) -> String {
+/// Returns the path of a subject's config, or of the global one.
+pub fn config_path(subject: Option<&str>) -> String {
     subject.map_or("/config".to_owned(), |it| format!("/config/{}", encoded(it)))
 }
 

@@ -62,7 +62,7 @@ pub struct ProducerPerfTestOptions {
     #[arg(long, value_name = "records/s")]
     throughput: f64,
     /// Write values of so many random letters
-    #[arg(long, value_name = "bytes", group = "payload")]
+    #[arg(long, value_name = "bytes", group = "payload", value_parser = crate::units::parse_bytes::<i32>)]
     record_size: Option<i32>,
     /// Write lines of this UTF-8 file, drawn at random
     #[arg(long, value_name = "file", group = "payload")]
@@ -86,13 +86,13 @@ pub struct ProducerPerfTestOptions {
     #[arg(long, value_name = "id")]
     transactional_id: Option<String>,
     /// Write in transactions, and commit each after this time [default with an id: 3000]
-    #[arg(long, value_name = "ms")]
+    #[arg(long, value_name = "ms", value_parser = crate::units::parse_ms::<i64>)]
     transaction_duration_ms: Option<i64>,
     /// Print a second summary without the first so many records
     #[arg(long, value_name = "count", default_value_t = 0)]
     warmup_records: i64,
     /// The time between two lines of progress
-    #[arg(long, value_name = "ms", default_value_t = 5000)]
+    #[arg(long, value_name = "ms", default_value_t = 5000, value_parser = crate::units::parse_ms::<i64>)]
     reporting_interval: i64,
     /// Print the producer's metrics at the end
     #[arg(long)]
@@ -233,7 +233,13 @@ impl ProducerPerfTest {
                 self.statistics.end_warmup(now);
             }
             let value = self.payloads.value(self.sent);
-            let record = ProducerRecord { timestamp, key: None, value: Some(value), headers: &[] };
+            let record = ProducerRecord {
+                partition: None,
+                timestamp,
+                key: None,
+                value: Some(value),
+                headers: &[],
+            };
             let Some(batch) = self.producer.append(&record, instant) else {
                 self.blocked_since.get_or_insert(now);
                 return;

@@ -19,7 +19,7 @@ pub(super) fn read(path: &Path) -> ToolResult<String> {
 }
 
 /// Infers the schema's format from the file's extension.
-pub(super) fn format(path: &Path, text: &str) -> ToolResult<SchemaType> {
+pub(crate) fn format(path: &Path, text: &str) -> ToolResult<SchemaType> {
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     let why = match extension.to_str() {
         Some("avsc") => return Ok(SchemaType::Avro),

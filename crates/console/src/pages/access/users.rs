@@ -39,7 +39,11 @@ fn users(cx: &PageCx) -> Html {
         return ui::empty(html! { "The list of users needs DESCRIBE on the cluster." }, None);
     }
     let mut users: BTreeMap<String, UserRow> = BTreeMap::new();
-    for (name, code) in image.credentials().keys() {
+    // `sordini apply` has a marker for each of its topics, and these would bury the users.
+    let credentials = image.credentials().keys();
+    for (name, code) in
+        credentials.filter(|(name, _)| !name.starts_with(client::credentials::APPLY_MARKER_PREFIX))
+    {
         let user = users.entry(format!("User:{name}")).or_default();
         user.mechanisms.extend(ScramHash::from_code(*code).map(ScramHash::mechanism));
     }

@@ -39,6 +39,7 @@ pub(super) const MODULES: &[&str] = &[
     "openraft",
     "sordini",
     "sordini::api::alter_replica_log_dirs",
+    "sordini::api::api_versions",
     "sordini::api::call_balancer",
     "sordini::api::common::loggers",
     "sordini::api::delete_topics",
