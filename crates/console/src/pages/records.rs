@@ -6,7 +6,6 @@ mod export;
 pub(super) mod producing;
 mod progress;
 pub(super) mod record;
-mod resend;
 mod search;
 mod status;
 mod streams;
@@ -21,6 +20,10 @@ use axum::{
     routing::get,
 };
 use chrono::DateTime;
+use contents::{
+    filter::FilterError,
+    hit::{HitDetail, SearchHit},
+};
 use maud::{Html, html};
 
 use self::{
@@ -29,8 +32,7 @@ use self::{
 };
 use crate::{
     context::PageCx,
-    records::filter::FilterError,
-    reports::records::{HITS_SIZE_MAX, HitDetail, SearchHit},
+    reports::records::HITS_SIZE_MAX,
     ui::{self, PageResult},
 };
 
@@ -51,8 +53,6 @@ pub(super) fn routes() -> Router {
         .route("/topic/records/export", get(export::serve))
         .route("/record", get(record::page))
         .route("/record/download", get(record::download))
-        .route("/record/send", get(resend::preview).post(resend::send))
-        .route("/record/sent", get(resend::sent))
 }
 
 async fn page(cx: PageCx) -> PageResult<Response> {

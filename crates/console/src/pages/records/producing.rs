@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use contents::hit::SearchHit;
 use kafka_protocol::messages::{
     ProduceRequest,
     produce_request::{PartitionProduceData, TopicProduceData},
@@ -14,7 +15,6 @@ use super::{record, search};
 use crate::{
     context::{PageCx, TIMEOUT},
     pages::topics::refuse_internal,
-    reports::records::SearchHit,
     ui::{PageError, PageResult, invalid},
 };
 
@@ -24,7 +24,7 @@ const PRODUCE: i16 = 12;
 const ACKS_ALL: i16 = -1;
 
 /// A record that the console is about to write. `None` stands for null.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Hash)]
 pub(in crate::pages) struct OutgoingRecord {
     pub(in crate::pages) key: Option<Vec<u8>>,
     pub(in crate::pages) value: Option<Vec<u8>>,
