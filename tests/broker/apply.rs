@@ -263,9 +263,11 @@ fn pruning_removes_only_what_its_owner_has_created_or_adopted() {
             .contains("the topic own is not in the files, and stays without --prune")
     );
     assert!(site.apply("", "--prune --consent .*").1.contains("--allow-empty"));
-    site.write("failed.yaml", "");
-    let (_, printed) = site.apply("topics: [{name: own}]", "failed.yaml --prune");
-    assert!(printed.contains("failed.yaml is empty"), "{printed}");
+    for blank in ["", "\u{feff}\r\n"] {
+        site.write("failed.yaml", blank);
+        let (_, printed) = site.apply("topics: [{name: own}]", "failed.yaml --prune");
+        assert!(printed.contains("failed.yaml is empty"), "{printed}");
+    }
     assert_eq!(site.state(), applied);
     site.applied("", "--prune --allow-empty --consent .*");
     assert_eq!(site.state(), before);

@@ -75,22 +75,13 @@ pub(super) async fn run(options: ApplyOptions, console: &mut ToolConsole) -> Too
     let is_dry = options.dry_run || options.check;
     options.json.apply_to("--dry-run or --check", is_dry, console)?;
     let consent = options.consent.as_deref().map(|it| TopicFilter::new(it, false)).transpose()?;
-    let wanted = files::read(&options.files).or_else(|errors| fail_with(&errors, console))?;
-    // A command that has failed leaves an empty file behind its redirection, which must not prune everything.
-    if options.prune && !options.allow_empty {
-        if wanted.is_empty() {
-            return refuse(
-                "The files define nothing, so --prune would remove all that this tool owns. Add --allow-empty to do that.",
-            );
-        }
-        for file in &options.files {
-            if file.metadata().is_ok_and(|it| it.is_file() && it.len() == 0) {
-                return refuse(format!(
-                    "{} is empty, so --prune would remove all that it had. Add --allow-empty to do that.",
-                    file.display()
-                ));
-            }
-        }
+    let refuses_empty = options.prune && !options.allow_empty;
+    let wanted =
+        files::read(&options.files, refuses_empty).or_else(|errors| fail_with(&errors, console))?;
+    if refuses_empty && wanted.is_empty() {
+        return refuse(
+            "The files define nothing, so --prune would remove all that this tool owns. Add --allow-empty to do that.",
+        );
     }
     let connection = options.connection.guessing_if(is_dry);
     let registry = connection.named_registry(options.registry.as_deref())?;

@@ -72,7 +72,12 @@ pub(super) const SUBJECT_SETTINGS: [&str; 11] = [
 ];
 
 /// Reads files, or standard input for `-`. Fails with a list of errors, each of which begins with its file.
-pub(crate) fn read(paths: &[PathBuf]) -> Result<ClusterDefinition, Vec<String>> {
+///
+/// With `refuses_blank`, an input with only white space is an error. A command that has failed leaves such a file or pipe behind.
+pub(crate) fn read(
+    paths: &[PathBuf],
+    refuses_blank: bool,
+) -> Result<ClusterDefinition, Vec<String>> {
     let mut reader = DefinitionReader::default();
     for path in paths {
         let (name, text) = match path.to_str() {
@@ -80,6 +85,10 @@ pub(crate) fn read(paths: &[PathBuf]) -> Result<ClusterDefinition, Vec<String>> 
             _ => (&**path, text_file::read(path)),
         };
         match text {
+            Ok(text) if refuses_blank && text.trim().is_empty() => reader.errors.push(format!(
+                "{} is empty, so --prune would remove all that it had. Add --allow-empty to do that.",
+                name.display()
+            )),
             Ok(text) => reader.file(name, &text),
             Err(err) => reader.errors.push(format!("{}: {err}", name.display())),
         }
