@@ -282,6 +282,14 @@ fn pruning_removes_only_what_its_owner_has_created_or_adopted() {
 }
 
 #[test]
+fn an_owner_prunes_no_setting_of_a_topic_that_another_has_too() {
+    let site = Site::start(&[]);
+    site.applied("topics: [{name: t, settings: {segment.ms: 1000000}}]", "--owner team");
+    site.applied("topics: [{name: t}]", "--adopt");
+    assert_eq!(site.applied("topics: [{name: t}]", "--prune"), UNCHANGED);
+}
+
+#[test]
 fn a_change_that_can_lose_records_needs_a_consent_for_its_topic() {
     let site = Site::start(&[]);
     site.applied(

@@ -55,8 +55,12 @@ impl ClusterPlanner<'_> {
                 all.new.push((name.clone(), topic.clone()));
                 continue;
             };
+            // The files of a second owner may have the settings that these lack.
+            let is_only_owner =
+                is_owned && !found.owned_by_others.contains(&OwnedItem::Topic(name.clone()));
             for (key, old) in settings {
-                let is_extra = is_owned && !topic.settings.contains_key(key) && !is_throttle(key);
+                let is_extra =
+                    is_only_owner && !topic.settings.contains_key(key) && !is_throttle(key);
                 if is_extra && self.may_remove(&format_args!("{key} of {holder}"), None) {
                     changes.push(SettingChange {
                         key: key.clone(),
